@@ -168,14 +168,16 @@ def read_batch(data: bytes, place: Place) -> Batch:
     Raises:
       BatchDamaged: other bytes are there; the message says what was expected.
     """
-    header = read_header(data, place.offset)
+    offset = place.offset
+    header = read_header(data, offset)
     if header is None:
-        raise BatchDamaged(f"the header of batch {place.number}, not {shown(data, place.offset)}")
+        raise BatchDamaged(f"the header of batch {place.number}, not {shown(data, offset)}")
     if header.place != place:
         raise BatchDamaged(f"{_described(place, place)}, not {_described(header.place, place)}")
-    if place.offset + header.size > len(data):
-        raise BatchDamaged(f"{header.size} bytes of batch {place.number}, not the end of the file")
-    batch = data[place.offset : place.offset + header.size]
+    size = header.size
+    if offset + size > len(data):
+        raise BatchDamaged(f"{size} bytes of batch {place.number}, not the end of the file")
+    batch = data[offset : offset + size]
     data_end = DATA_AT + header.data_bytes
     content, after = _undo_edges(batch, data_end)
     records, running_crc = _read_records(content, DATA_AT + BATCH_HEADER_BYTES, data_end, header.crc)
@@ -183,11 +185,11 @@ def read_batch(data: bytes, place: Place) -> Batch:
         raise BatchDamaged(
             f"an edge of ff around every sector of batch {place.number}, not {_wrong_edge(batch)}", records
         )
-    if any(after):
+    if after != bytes(len(after)):
         raise BatchDamaged(
             f"zeros after the records of batch {place.number}, not {shown(after.lstrip(ZERO), 0)}", records
         )
-    return Batch(records, header.size, running_crc)
+    return Batch(records, size, running_crc)
 
 
 def shown(data: bytes, offset: int) -> str:

@@ -36,26 +36,22 @@ from bankd.storage.records import (
     read_header,
 )
 from bankd.storage.segment import SegmentHeader, header_crc
+from bankd.types import frozen
 
 _ZEROS: Final = bytes(1 << 20)  # compared with so many at a time
 
 
-@attrs.frozen
+@frozen
 class Sound:
-    """A batch as it was written."""
+    """A batch as it was written. `after`: the place of the next one in this segment."""
 
     place: Place
     batch: Batch
+    after: Place
 
     @property
     def is_seal(self) -> bool:
         return isinstance(self.batch.records[-1], Seal)
-
-    @property
-    def after(self) -> Place:
-        """The place of the next batch in this segment."""
-        sector = self.place.sector + self.batch.size // SECTOR_BYTES
-        return Place(self.place.nonce, sector, self.place.number + 1, self.batch.running_crc)
 
 
 @attrs.frozen
@@ -104,7 +100,7 @@ def scan(data: bytes, place: Place) -> Iterator[Found]:
     without a sound batch after it."""
     while not _is_unwritten(data, place.offset):
         try:
-            found = Sound(place, read_batch(data, place))
+            batch = read_batch(data, place)
         except BatchDamaged as damage:
             explained = _explain_damage(data, place, damage)
             yield explained
@@ -112,10 +108,11 @@ def scan(data: bytes, place: Place) -> Iterator[Found]:
                 return
             place = explained.later
         else:
-            yield found
+            after = Place(place.nonce, place.sector + batch.size // SECTOR_BYTES, place.number + 1, batch.running_crc)
+            yield (found := Sound(place, batch, after))
             if found.is_seal:
                 return
-            place = found.after
+            place = after
 
 
 def is_zero(data: bytes, start: int) -> bool:

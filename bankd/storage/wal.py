@@ -59,6 +59,8 @@ _SHORT_NAME: Final = "short.tmp"
 FILL_STEP_BYTES_MIN: Final = 128 << 10
 FILL_STEP_BYTES_MAX: Final = 4 << 20
 _NO_META: Final = "nothing: the directory has no META, so it never held a log (put META back; nothing was changed)"
+# A start reads two segments at least, at 20 us a batch. One of 64 MiB could have four times as many.
+SEGMENT_BATCHES_MAX: Final = 32_768
 FILL_PER_BYTE_WRITTEN: Final = 4  # so the next segment is ready when this one is a quarter full
 
 
@@ -110,6 +112,7 @@ class Wal:
         self._file = disk.open(read.end.path)
         self._capacity = read.header.capacity
         self._place = read.end.place
+        self._first_batch = read.header.first_batch  # of the segment being written
         self._next_index = LogIndex(read.recovered.last_index + 1)
         self._hard_state = read.recovered.hard_state
         self._is_hard_state_new = True  # it may differ from the copy in `_state`
@@ -267,6 +270,8 @@ class Wal:
     def has_room(self, data_bytes: int) -> bool:
         """Whether a batch with `data_bytes` of header and records needs no new segment."""
         seal_at = self._place.sector * SECTOR_BYTES + padded_size(data_bytes)
+        if self._place.number - self._first_batch >= SEGMENT_BATCHES_MAX and self.has_preallocated:
+            return False
         return seal_at + SECTOR_BYTES <= self._capacity
 
     @property
@@ -321,7 +326,7 @@ class Wal:
         self._file.close()
         self._file, self._capacity, self.sequence = file, spare.capacity, header.sequence
         self._name, self._sizes[header.name] = header.name, spare.capacity
-        self._place = Place(nonce, 1, number, first_crc)
+        self._place, self._first_batch = Place(nonce, 1, number, first_crc), number
 
 
 def create_log(

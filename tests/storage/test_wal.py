@@ -66,6 +66,20 @@ def test_roll_takes_the_spare_when_there_is_one():
     assert len(reopen(disk, DIRECTORY).entries) == 4
 
 
+def test_segment_ends_after_so_many_batches_as_a_start_can_read_soon_but_never_for_a_short_one(monkeypatch):
+    monkeypatch.setattr("bankd.storage.wal.SEGMENT_BATCHES_MAX", 2)
+    disk = new_disk()
+    wal, sequences = open_new(disk, options=tiny(segment_bytes=8192)), []
+    for index in range(1, 10):
+        if index in (1, 4, 9):
+            list(wal.preallocate_next())
+        wal.write(append(entry(index)))
+        wal.sync()
+        sequences.append(wal.sequence)
+    assert sequences == [1, 1, 2, 2, 3, 3, 3, 3, 4]
+    assert len(reopen(disk, DIRECTORY).entries) == 9
+
+
 def test_leftover_spare_full_of_old_batches_is_never_read_as_log():
     """The worst leftover is a copy of the segment in use: its batches were valid there."""
     disk = new_disk()
