@@ -6,7 +6,8 @@ a restart, a snapshot and an upgrade. The changes after a position stay the same
 Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from memory, or their transfers all
 from files.
 
-In an entry the openings come first. The ledger does not record whether a transfer of the same entry was decided before them.
+In an entry the openings come first. Leaders write no other entries (replica/writes.py). Those of earlier programs did, and the ledger does not record
+whether a transfer of the same entry was decided before them.
 """
 
 from itertools import repeat

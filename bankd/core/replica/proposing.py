@@ -1,6 +1,6 @@
 """Turn waiting writes into log entries.
 
-All writes that wait become one entry, or several if they are too large for one. The timestamps of entries strictly increase along the
+All writes that wait become one entry, or several (`split_into_entries`). The timestamps of entries strictly increase along the
 log, whatever the wall clock says (K15): each is later than that of the last applied entry, and than the last one proposed here.
 """
 
@@ -12,7 +12,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.applying import EntryCodec
 from bankd.core.replica.effects import AnswerCall
 from bankd.core.replica.events import WriteCall
-from bankd.core.replica.writes import Writes, split_by_bytes
+from bankd.core.replica.writes import Writes, split_into_entries
 from bankd.types import TimeNs
 
 
@@ -28,9 +28,8 @@ class Proposer:
 
     def propose_queued(self, wall_ns: int, last_time_ns: TimeNs, version: int, answer: AnswerCall) -> None:
         """Propose all queued writes as entries of this cluster version. `last_time_ns`: the time of the last applied entry."""
-        is_one_entry = self._writes.queued_bytes <= self._entry_bytes_max
         queued = self._writes.take_queued()
-        for calls in (queued,) if is_one_entry else split_by_bytes(queued, self._entry_bytes_max):
+        for calls in (queued,) if len(queued) == 1 else split_into_entries(queued, self._entry_bytes_max):
             stamp = TimeNs(max(wall_ns, self._last_stamp + 1, last_time_ns + 1))
             self._propose(calls, stamp, version, answer)
 

@@ -14,6 +14,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.commands import CreateAccount
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.events import ReplyTo, WriteCall
 from bankd.types import LogIndex, Term, TimeNs
@@ -108,11 +109,15 @@ class Writes:
         return expired
 
 
-def split_by_bytes(calls: Sequence[WriteCall], bytes_max: int) -> Iterator[Sequence[WriteCall]]:
-    """Split calls into batches of at most `bytes_max` raw bytes. A larger call is a batch of its own."""
+def split_into_entries(calls: Sequence[WriteCall], bytes_max: int) -> Iterator[Sequence[WriteCall]]:
+    """Split calls into batches of at most `bytes_max` raw bytes. A larger call is a batch of its own.
+
+    An opening that follows a transfer begins a new batch, because the list of changes has the openings of an entry first (K21).
+    """
     start = size = 0
     for at, call in enumerate(calls):
-        if size and size + len(call.raw) > bytes_max:
+        opens_late = isinstance(call.command, CreateAccount) and not isinstance(calls[at - 1].command, CreateAccount)
+        if size and (opens_late or size + len(call.raw) > bytes_max):
             yield calls[start:at]
             start, size = at, 0
         size += len(call.raw)

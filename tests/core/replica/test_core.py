@@ -18,7 +18,7 @@ from bankd.core.replica.events import (
     TransferLeadershipCall,
     WriteCall,
 )
-from bankd.core.replica.writes import split_by_bytes
+from bankd.core.replica.writes import split_into_entries
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Refusal, UnknownEntryVersion
 from bankd.status import LeadershipMoved
@@ -592,4 +592,14 @@ def test_ticks_can_be_skipped_while_no_call_waits():
 )
 def test_calls_are_split_into_entries_of_limited_size(sizes, bytes_max, expected):
     waiting = [WriteCall(None, None, bytes(size), NEVER_NS) for size in sizes]
-    assert [len(batch) for batch in split_by_bytes(waiting, bytes_max)] == expected
+    assert [len(batch) for batch in split_into_entries(waiting, bytes_max)] == expected
+
+
+def test_no_entry_has_an_opening_after_a_transfer():  # K21
+    """A watch would show the account before a transfer that was refused because it did not exist."""
+    pay = transfer("t", "a", "b", 1)
+    waiting = [
+        WriteCall("", command, b"x", NEVER_NS)
+        for command in (create("a", 1), pay, pay, create("b", 1), create("c", 1), pay)
+    ]
+    assert [len(batch) for batch in split_into_entries(waiting, 100)] == [3, 3]
