@@ -42,12 +42,14 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
         "bank.v1.SubmitTransfersRequest.reverses",
     ),
     5: (),
+    6: (),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
 MEMOS_SINCE: Final = 2  # transfers have memos
 REVERSALS_SINCE: Final = 4  # transfers have references, and reverse others
 HISTORY_SINCE: Final = 5  # the oldest transfers are in history files
+FILED_REQUESTS_SINCE: Final = 6  # so are the oldest requests to open an account
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
 
 

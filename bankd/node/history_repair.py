@@ -39,18 +39,18 @@ class _NotSent(Exception):
 
 async def repair_history(node: Node, block: Block) -> None:
     """Run until cancelled. `block` makes a call that may block, and waits for it."""
-    manager, failures = node.snapshot_manager, RateLimitedLog(log, trio.current_time)
+    history, failures = node.snapshot_manager.history, RateLimitedLog(log, trio.current_time)
     async for _ in periodic(REPAIR_S):
-        for name in [*manager.unusable]:
+        for name in [*history.unusable]:
             why = "no other node is known"
             for link in [*node.links.values()]:
                 try:
-                    await _fetch(link, manager.history, name, block)
+                    await _fetch(link, history.store, name, block)
                 except (_NotSent, SnapshotDamaged, DataDirForeign, DiskFailed) as error:
                     why = f"{link.peer}: {error}"
                     continue
                 log.info("history_repaired file=%s from=%s", name, link.peer)
-                manager.check_history()
+                history.check_later()
                 break
             else:
                 failures.warning("history_not_repaired file=%s why=%r", name, why)
@@ -66,13 +66,13 @@ async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: Block) -
     """
     snapshot = await _ask(link, LogIndex(0), Term(0), 0)
     files = decode_header(snapshot.data, Path(name), None)[0].files
-    names = [file_name(number, file.content_id) for number, file in enumerate(files)]
+    names = [*map(file_name, files)]
     if name not in names:
         raise _NotSent("its newest snapshot does not list the file")
     number = names.index(name)
     begin = snapshot.size_bytes - sum(file.size_bytes for file in files[number:])
     copies: list[HistoryCopy] = []
-    await block(lambda: copies.append(HistoryCopy(store, number, files[number])))
+    await block(lambda: copies.append(HistoryCopy(store, files[number])))
     [copy] = copies
     try:
         while copy.size < files[number].size_bytes:

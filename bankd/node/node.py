@@ -62,8 +62,9 @@ from bankd.node.sender import FrameSender
 from bankd.node.supplies import Supplies
 from bankd.node.timeline import Timeline
 from bankd.node.view import NodeView
-from bankd.snapshot.jobs import JobQueue
-from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
+from bankd.snapshot.indexing import Indexer
+from bankd.snapshot.jobs import JobQueue, SnapshotEvent
+from bankd.snapshot.manager import SnapshotManager
 from bankd.status import MeshStatus, NodeStatus, SnapshotPart
 from bankd.storage.damaged_log import RefillMarker
 from bankd.storage.data_dir import DataDir
@@ -89,6 +90,7 @@ _LEVELS: Final = {
     SnapshotEvent.GIVEN_UP: logging.WARNING,
     SnapshotEvent.HISTORY_DAMAGED: logging.ERROR,
     SnapshotEvent.HISTORY_UNREADABLE: logging.ERROR,
+    SnapshotEvent.INDEX_DAMAGED: logging.ERROR,
     SnapshotEvent.DAMAGED: logging.ERROR,
     SnapshotEvent.RECEIVED: logging.INFO,
 }
@@ -109,6 +111,7 @@ class Node:
         replica: Replica,
         mesh: Mesh,
         store: SnapshotStore,
+        indexer: Indexer,
         wal: Wal,
         remove_refill_marker: Callable[[], None],
         refill: RefillMarker | None,
@@ -139,6 +142,7 @@ class Node:
             self._snapshot_step_done,
             self._log_snapshot_event,
             file_rows=environment.history_file_rows,
+            indexer=indexer,
         )
         self.refill = refill  # why this node does not vote; None once it does
         self.refill_jobs = JobQueue(jobs_max=1)  # removes the marker from the disk

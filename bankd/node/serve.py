@@ -333,6 +333,7 @@ def _make_node(config: Config, environment: Environment, opened: Opened, starts_
         replica=make_replica(config, opened, environment.random),
         mesh=make_mesh(config, opened.identity, addresses, environment.random),
         store=opened.store,
+        indexer=opened.indexer,
         wal=opened.wal,
         remove_refill_marker=partial(remove_marker, environment.disk, opened.data_dir.path),
         refill=opened.refill,

@@ -30,6 +30,7 @@ from bankd.core.replica import refusals
 from bankd.errors import Refusal
 from bankd.node.memory import Memory
 from bankd.snapshot.manager import Fit
+from bankd.snapshot.start import LOG_SHARE
 from bankd.status import Shortage
 from bankd.storage.file_names import HISTORY
 from bankd.types import NodeId
@@ -102,8 +103,9 @@ class Supplies:
     """The disk space and the memory of one node."""
 
     def __init__(self, min_free_bytes: int) -> None:
-        least, reserve = "storage.min_free", "a quarter of storage.min_free"
-        self.disk = Supply("disk", "left on its disk", least, reserve, DISK_LOW, DISK_USED_UP, min_bytes=min_free_bytes)
+        self._min_free_bytes = min_free_bytes
+        self.disk = Supply("disk", "left on its disk", "", "", DISK_LOW, DISK_USED_UP)
+        self._set_disk_limit(0)
         least, reserve = "a third of what it can get", "a quarter of what it can get"
         self.memory = Supply("memory", "of memory left", least, reserve, MEMORY_LOW, MEMORY_USED_UP)
 
@@ -137,9 +139,19 @@ class Supplies:
         supplies = (self.disk, self.memory)
         return tuple(Shortage(supply.name, supply.text, supply.is_short) for supply in supplies if supply.is_low)
 
-    def update_disk(self, free_bytes: int) -> bool:
-        """Return whether the node passed a limit, in either direction. So does `update_memory`."""
+    def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
+        """Return whether the node passed a limit, in either direction. So does `update_memory`.
+
+        `history_bytes`: what a history file that is due will take. While it does not fit, further transfers would only fill the memory.
+        """
+        self._set_disk_limit(history_bytes)
         return self.disk.update(free_bytes, self.disk.min_bytes)
+
+    def _set_disk_limit(self, history_bytes: int) -> None:
+        disk, for_history = self.disk, history_bytes + int(self._min_free_bytes * LOG_SHARE)
+        disk.min_bytes = max(self._min_free_bytes, for_history)
+        disk.least = "storage.min_free" if for_history <= self._min_free_bytes else "what its next history file needs"
+        disk.reserve = f"a quarter of {disk.least}"
 
     def update_memory(self, memory: Memory) -> bool:
         return self.memory.update(memory.left_bytes, (memory.used_bytes + memory.left_bytes) // MEMORY_LEFT_SHARE)

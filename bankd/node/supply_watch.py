@@ -13,6 +13,7 @@ from trio_util import periodic
 from bankd.config import Config
 from bankd.core.replica import refusals
 from bankd.core.replica.events import RoomForWrites
+from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import Refusal
 from bankd.node.environment import Environment
 from bankd.node.node import Node
@@ -40,7 +41,7 @@ async def watch_supplies(config: Config, environment: Environment, node: Node) -
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             free_bytes, memory = await environment.read_supplies(config.node.data_dir, config.limits.memory_bytes)
-            if supplies.update_disk(free_bytes):
+            if supplies.update_disk(free_bytes, _due_history_bytes(node)):
                 log.warning("disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(supplies.disk))
                 _remember(node, supplies.disk)
             if memory is not None and supplies.update_memory(memory):
@@ -63,6 +64,11 @@ async def watch_supplies(config: Config, environment: Environment, node: Node) -
                 # The next voter by name, so that each one gets its turn instead of two that alternate.
                 successor = next((peer for peer in others if peer > successor), others[0])
                 await node.transfer_leadership(config.raft.election_timeout_s, successor)
+
+
+def _due_history_bytes(node: Node) -> int:
+    has_files = node.replica.versions.now >= HISTORY_SINCE
+    return node.snapshot_manager.due_history_bytes(node.replica.ledger) if has_files else 0
 
 
 def _figures(supply: Supply) -> tuple[bool, int, int, str]:

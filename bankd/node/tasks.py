@@ -98,7 +98,7 @@ async def _tick(node: Node, period_s: float) -> None:
 
 async def _check_history(node: Node) -> None:
     async for _ in periodic(HISTORY_CHECK_S):
-        node.snapshot_manager.check_history()
+        node.snapshot_manager.history.check_later()
 
 
 async def _drain(config: Config, node: Node, acceptor: Acceptor) -> None:

@@ -145,7 +145,7 @@ class NodeView:
         node = self._node
         others = (
             clients_shortage(*self.clients()),
-            history_shortage(list(node.snapshot_manager.unusable), refuses_writes=node.replica.is_stuck),
+            history_shortage(list(node.snapshot_manager.history.unusable), refuses_writes=node.replica.is_stuck),
         )
         return (*node.supplies.shortages, *filter(None, others))
 

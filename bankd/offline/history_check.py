@@ -1,23 +1,28 @@
-"""Check the history files of a data directory: that each is the one that its name says, and that no transfer id occurs twice in the whole history.
+"""Check the history files of a data directory: that each is the one that its name says, and that no id occurs twice in the whole history.
 
 `snapshot_check` reads the transfers in these files, and adds them up.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
 
+import attrs
+
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.state_blocks import TransferRows
+from bankd.core.ledger.filed import FiledIds
+from bankd.core.ledger.state_blocks import RequestRows, TransferRows
 from bankd.errors import NodeError
 from bankd.offline.findings import DAMAGED, SOUND, FileLine, Finding
+from bankd.offline.snapshot_check import SnapshotCheck
 from bankd.snapshot.backup_history import BackupFile
 from bankd.snapshot.files import open_read_only
 from bankd.snapshot.history_reads import HistoryFiles
 from bankd.storage.file_names import HISTORY
-from bankd.storage.history_format import parse_name
+from bankd.storage.history_format import content_id_in
 from bankd.storage.history_reader import HistoryReader
-from bankd.storage.id_index import FiledIdsBefore
+from bankd.storage.id_index import IdIndex
+from bankd.storage.id_segment import SegmentUnusable
 from bankd.storage.snapshot_format import SnapshotDamaged
 
 
@@ -29,13 +34,13 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
     lines, damages = [], []
     directory = data_dir / HISTORY
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():
-        if (named := parse_name(path.name)) is None:
+        if (content_id := content_id_in(path.name)) is None:
             continue
         file, damage = f"{HISTORY}/{path.name}", None
         with closing(open_read_only(path)) as opened:
             try:
                 found = list(HistoryReader(path, BackupFile(path, opened)).content_id())[-1]
-                if found != named[1]:
+                if found != content_id:
                     damage = Finding(file, 0, "expected the content that its name says")
             except SnapshotDamaged as error:
                 damage = Finding(file, error.offset, f"expected {error.expected}")
@@ -48,29 +53,50 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
     return lines, damages
 
 
-def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
-    """Return the damage if a transfer id in history files occurs a second time, there or in memory."""
-    state = ledger.freeze()
-    if state.filed is None:
-        return None
-    assert isinstance(state.filed.ids, FiledIdsBefore), "a ledger without an index of its ids"
+def with_ids_checked(found: SnapshotCheck) -> SnapshotCheck:
+    """Return the check of a snapshot, with a damage if an id occurs twice in it and its history files."""
+    if found.damage is not None or not found.history_files:
+        return found
     try:
-        for rows in state.filed.ids.index.rows_with_equal_hashes():
-            ids = [files.transfer(row).record.tx_id for row in rows]
-            if len(set(ids)) < len(ids):
-                return Finding(HISTORY, None, f"expected each transfer id once, not twice in rows {rows}")
-        for recent in _recent_ids(ledger):
-            for row in state.filed.ids.rows_of(recent):
-                if files.transfer(row).record.tx_id in recent:
-                    return Finding(HISTORY, None, f"expected a new id for each transfer, not again that of row {row}")
-    except NodeError as error:
-        return Finding(HISTORY, None, f"expected transfers that can be read, not {error}")
+        repeated = find_repeated_id(*found.load())
+    except SnapshotDamaged as error:
+        repeated = Finding(found.file, error.offset, f"expected {error.expected}")
+    return (
+        found if repeated is None else attrs.evolve(found, content=None, damage=attrs.evolve(repeated, file=found.file))
+    )
+
+
+def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
+    """Return the damage if the id of a transfer or a request in history files occurs a second time, there or in memory."""
+    state, filed = ledger.freeze(), ledger.filed
+    if filed is None:
+        return None
+
+    def recent(kind: type[TransferRows | RequestRows]) -> Iterable[Sequence[str]]:
+        return (block.ids for block in state.blocks(filed) if isinstance(block, kind))
+
+    try:
+        expected = _repeated(
+            "transfer", filed.ids, filed.rows, lambda row: files.transfer(row).record.tx_id, recent(TransferRows)
+        ) or _repeated(
+            "request", filed.request_ids, filed.requests, lambda row: files.requests([row])[0][0], recent(RequestRows)
+        )
+    except (NodeError, SegmentUnusable) as error:
+        expected = f"transfers that can be read, not {error}"
+    return None if expected is None else Finding(HISTORY, None, f"expected {expected}")
+
+
+def _repeated(
+    what: str, index: FiledIds, end_row: int, id_in: Callable[[int], str], recent: Iterable[Sequence[str]]
+) -> str | None:
+    """Return what was expected instead. `recent`: the ids in memory, some at a time."""
+    assert isinstance(index, IdIndex), "a ledger without an index of its ids"
+    for rows in index.rows_with_equal_hashes():
+        if len(set(map(id_in, rows))) < len(rows):
+            return f"each {what} id once, not twice in rows {rows}"
+    for ids in recent:
+        for id_, found in zip(ids, index.find(ids, end_row), strict=True):
+            for row in found.rows:
+                if id_in(row) == id_:
+                    return f"a new id for each {what}, not again that of row {row}"
     return None
-
-
-def _recent_ids(ledger: Ledger) -> Iterator[list[str]]:
-    """Yield the ids of the transfers in memory, some at a time."""
-    state = ledger.freeze()
-    for block in state.blocks(state.filed_rows):
-        if isinstance(block, TransferRows):
-            yield list(block.ids)

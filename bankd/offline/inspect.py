@@ -19,6 +19,7 @@ import attrs
 from bankd.errors import Exit, FileUnusable, NodeError
 from bankd.offline.files import Unreadable, first_bytes, is_directory, list_names, read_file
 from bankd.offline.findings import Json, field_lines, identity_json, number_json, numbers_json
+from bankd.offline.history_check import with_ids_checked
 from bankd.offline.rows import DAMAGE, Row, held_configuration, rfc3339, segment_rows
 from bankd.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
 from bankd.storage.disk import OsDisk
@@ -199,7 +200,7 @@ def run_snapshots(path: Path, *, as_table: bool, show: Callable[[str], object]) 
 def _snapshots(path: Path) -> Iterator[SnapshotCheck]:
     if not is_directory(path):
         _require_snapshot(path)
-        yield check_snapshot(path, str(path))
+        yield with_ids_checked(check_snapshot(path, str(path)))
         return
     for file in _files_in(path, SNAPSHOTS, SNAPSHOT_SUFFIXES, "snapshot", "snapshot"):
         yield check_own_snapshot(file, str(file), _owner(file.parent.parent / META))

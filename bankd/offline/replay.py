@@ -24,6 +24,7 @@ from bankd.offline.findings import Finding
 from bankd.offline.log_check import LogCheck
 from bankd.offline.snapshot_check import SnapshotCheck, difference
 from bankd.snapshot.history_reads import HistoryFiles, NoHistory, apply_entry
+from bankd.storage.id_segment import SegmentUnusable
 from bankd.storage.snapshot_format import SnapshotDamaged
 from bankd.types import LogIndex
 from bankd.wire.entries import decode_batch, decode_configuration
@@ -95,9 +96,9 @@ class Replay:
                 return  # the snapshot before it could not be read a second time, which is reported already
             try:
                 self._apply(entry)
-            except (ProtocolError, UnknownEntryVersion, SnapshotDamaged) as error:
+            except (ProtocolError, UnknownEntryVersion, SnapshotDamaged, SegmentUnusable) as error:
                 place = log.places[entry.index]
-                if self._lacks_history and isinstance(error, SnapshotDamaged):
+                if self._lacks_history and isinstance(error, SnapshotDamaged | SegmentUnusable):
                     needs = f"the entry at index {entry.index} needs a damaged history file"
                     self.notes.append(Finding(*place, f"{needs}; the ledger is shown up to the entry before"))
                 else:

@@ -24,17 +24,14 @@ from typing import Final
 import attrs
 
 from bankd.config import Config
-from bankd.core.ledger.filed import HistoryFile
 from bankd.core.raft.messages import Configuration
-from bankd.errors import ConfigInvalid, Exit
+from bankd.errors import ConfigInvalid, Exit, FileUnusable
 from bankd.snapshot.backup_history import BackupHistory
-from bankd.snapshot.files import open_snapshot, read_state
+from bankd.snapshot.files import open_read_only, open_snapshot, read_state
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.start import begin_log_after, cluster_id_of, wal_options
 from bankd.storage.disk import Disk, OsDisk
-from bankd.storage.file_names import HISTORY
-from bankd.storage.history_format import file_name as history_name
-from bankd.storage.history_store import ids_name
+from bankd.storage.file_names import HISTORY, IDS_SUFFIX
 from bankd.storage.identity import Identity
 from bankd.storage.install_data_dir import create_data_dir
 from bankd.storage.peer_starts import PeerStarts
@@ -123,7 +120,7 @@ def create_with_state(
 ) -> None:
     """Make a data directory for a new cluster, with the snapshot of an old one, and a log that begins after it and holds no vote.
 
-    `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the first start takes minutes
+    `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the first start takes some 20 s
     for 10 million transfers.
 
     Raises as `create_data_dir`, and SnapshotDamaged.
@@ -132,10 +129,11 @@ def create_with_state(
 
     def fill(wal_dir: Path, snapshot_dir: Path) -> None:
         store = SnapshotStore.open(disk, snapshot_dir, header.cluster_id)
-        for number, file in enumerate(header.files):
-            store.history.copy(number, file, history.reader(number, file))
-            if ids := _read_ids(number, file, ids_from):
-                store.history.write_ids(number, file, ids)
+        for file in header.files:
+            store.history.copy(file, history.reader(file))
+        for segment in _segments_in(ids_from) if header.files else ():
+            with suppress(FileUnusable), closing(open_read_only(segment)) as source:
+                store.history.copy_segment(segment.name, source)
         writer = store.begin(attrs.evolve(header, index=base_index))
         rows = iter(chunks)
         for chunk in chain([with_index(next(rows), base_index)], rows):
@@ -151,12 +149,9 @@ def create_with_state(
     create_data_dir(disk, path, identity, fill)
 
 
-def _read_ids(number: int, file: HistoryFile, directories: Iterable[Path]) -> bytes:
-    """Return the ids that a node has made of a history file, or nothing. A start checks them."""
-    for directory in directories:
-        with suppress(OSError):
-            return (directory / ids_name(history_name(number, file.content_id))).read_bytes()
-    return b""
+def _segments_in(directories: Iterable[Path]) -> list[Path]:
+    """Return the segments of the id index that a node has made. A start uses those that fit its history files."""
+    return [path for directory in directories for path in sorted(directory.glob(f"*{IDS_SUFFIX}"))]
 
 
 def base_index_after(index: LogIndex) -> LogIndex:

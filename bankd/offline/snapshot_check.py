@@ -3,6 +3,9 @@
 Of a damaged snapshot, the header is returned if that is sound, and the place of the damage.
 """
 
+import shutil
+import tempfile
+import weakref
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from itertools import zip_longest
@@ -11,7 +14,8 @@ from pathlib import Path
 import attrs
 
 from bankd.core.ledger.core import FrozenState, Ledger
-from bankd.core.ledger.state_blocks import Block
+from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.state_blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.offline.findings import Finding
@@ -19,12 +23,14 @@ from bankd.offline.rows import held_configuration
 from bankd.snapshot.backup_history import BackupHistory
 from bankd.snapshot.files import Content, blocks_in, open_snapshot, read_state
 from bankd.snapshot.files import verify as verify_file
-from bankd.snapshot.history import open_history
 from bankd.snapshot.history_reads import HistoryFiles
+from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.file_names import HISTORY
+from bankd.storage.disk import OsDisk
+from bankd.storage.file_names import HISTORY, IDS_SUFFIX
 from bankd.storage.history_format import file_name as history_name
 from bankd.storage.history_reader import HistoryReader
+from bankd.storage.history_store import HistoryStore
 from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader, file_name, place_in_log
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration
@@ -55,15 +61,30 @@ class SnapshotCheck:
     def history_files(self) -> frozenset[str]:
         """The history files that it lists, by their names in messages."""
         files = () if self.header is None else self.header.files
-        return frozenset(f"{HISTORY}/{history_name(number, file.content_id)}" for number, file in enumerate(files))
+        return frozenset(f"{HISTORY}/{history_name(file)}" for file in files)
 
     def load(self) -> tuple[Ledger, HistoryFiles]:
         """Read it once more. Raises SnapshotDamaged: the disk returned other bytes before."""
         ids_directory = self.path.parent.parent / HISTORY if self.lacks_history else None
-        with closing(open_snapshot(self.path)) as reader:
-            history, files = BackupHistory(reader, ids_directory), reader.header.files
-            filed = run_blocking(open_history(history, files))
-            return read_state(reader, filed=filed).ledger, HistoryFiles(history, files)
+        reader = open_snapshot(self.path)
+        history, files = BackupHistory(reader), reader.header.files
+        weakref.finalize(history, reader.close)  # a backup in one file has its history there
+        filed = run_blocking(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
+        return read_state(reader, filed=filed).ledger, HistoryFiles(history, files)
+
+
+def _temporary_store(ids_directory: Path | None) -> HistoryStore:
+    """Return a place for an id index, which is deleted with the store. It begins with links to the segments in `ids_directory`.
+
+    What is checked is not written to, and an index in memory would take 15 bytes for each transfer.
+    """
+    folder = Path(tempfile.mkdtemp(prefix="bankd-ids-"))
+    (folder / HISTORY).mkdir()
+    for segment in () if ids_directory is None else ids_directory.absolute().glob(f"*{IDS_SUFFIX}"):
+        (folder / HISTORY / segment.name).symlink_to(segment)
+    store = HistoryStore(OsDisk(), folder / HISTORY)
+    weakref.finalize(store, shutil.rmtree, folder, ignore_errors=True)
+    return store
 
 
 def check_snapshot(path: Path, file: str) -> SnapshotCheck:
@@ -131,16 +152,17 @@ def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None
     state = ledger.freeze()
     with closing(open_snapshot(found.path)) as reader, closing(BackupHistory(reader)) as history:
         filed = history.filed()
-        for own, other in zip_longest(state.blocks(0 if filed is None else filed.rows), blocks_in(reader)):
+        for own, other in zip_longest(state.blocks(filed), blocks_in(reader)):
             if own != other:
                 return f"the same rows as after replaying the log: {_kind(own)} that differ from {_kind(other)} in the file"
-        for number, file in enumerate(reader.header.files):
-            if not _has_same_rows(history.reader(number, file), state):
-                return f"the same transfers in history file {number} as after replaying the log"
+        for file in reader.header.files:
+            has_same = _has_same_transfers if file.kind is RowKind.TRANSFERS else _has_same_requests
+            if not has_same(history.reader(file), state):
+                return f"the same {file.kind.value} in history file {file.number} as after replaying the log"
     return None
 
 
-def _has_same_rows(reader: HistoryReader, state: FrozenState) -> bool:
+def _has_same_transfers(reader: HistoryReader, state: FrozenState) -> bool:
     """Whether the rows of a history file are those in memory, if they are there."""
     if reader.first_row < state.first_row:
         return True
@@ -149,6 +171,13 @@ def _has_same_rows(reader: HistoryReader, state: FrozenState) -> bool:
         if (block.entries(), block.rows()) != (state.entry_rows(begin, end), state.transfer_rows(begin, end)):
             return False
     return True
+
+
+def _has_same_requests(reader: HistoryReader, state: FrozenState) -> bool:
+    blocks = map(reader.requests_block, range(reader.first_row, reader.end_row, ROWS_MAX))
+    return reader.first_row < state.first_request or all(
+        block.rows() == state.request_rows(block.first_row, block.first_row + len(block)) for block in blocks
+    )
 
 
 def _members(configuration: bytes) -> Configuration:

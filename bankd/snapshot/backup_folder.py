@@ -54,8 +54,8 @@ class BackupFolder:
             if draft.size < own:
                 fetch(draft.size, own, draft.append)
             begin = own
-            for number, file in enumerate(header.files):
-                self._fetch_history(number, file, begin, fetch)
+            for file in header.files:
+                self._fetch_history(file, begin, fetch)
                 begin += file.size_bytes
         except BaseException:
             draft.abandon()
@@ -72,8 +72,8 @@ class BackupFolder:
         except (SnapshotDamaged, DataDirForeign):
             return False
 
-    def _fetch_history(self, number: int, file: HistoryFile, begin: int, fetch: Fetch) -> None:
-        path = self.path / history_name(number, file.content_id)
+    def _fetch_history(self, file: HistoryFile, begin: int, fetch: Fetch) -> None:
+        path = self.path / history_name(file)
         if path.is_file() and path.stat().st_size == file.size_bytes and _content_id(path) == file.content_id:
             return
         draft, found = create(path), content_hash()

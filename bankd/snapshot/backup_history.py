@@ -5,20 +5,19 @@ This module is for `bankctl`, too, and loads no numpy.
 """
 
 from array import array
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import attrs
 
 from bankd.core.ledger.core import FrozenState
-from bankd.core.ledger.filed import Filed, HistoryFile
+from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
 from bankd.core.ledger.state_blocks import AccountRows, TransferRows
 from bankd.errors import DiskFailed, FileUnusable
-from bankd.storage.disk import DiskFile, OsDisk
+from bankd.storage.disk import DiskFile
 from bankd.storage.file_names import HISTORY
 from bankd.storage.history_format import file_name
 from bankd.storage.history_reader import HistoryReader
-from bankd.storage.history_store import StoredFile, ids_name
 from bankd.storage.snapshot_format import SnapshotDamaged, damaged
 from bankd.storage.snapshot_reader import SnapshotReader
 from bankd.types import TransferStatus
@@ -26,9 +25,9 @@ from bankd.types import TransferStatus
 OpenFile = Callable[[Path], DiskFile]  # for reading; raises FileUnusable
 
 
-def find_history(open_file: OpenFile, snapshot: Path, number: int, file: HistoryFile) -> DiskFile:
+def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> DiskFile:
     """Open a history file that a snapshot lists, and does not contain. Raises SnapshotDamaged: it is not there, or has another length."""
-    name = file_name(number, file.content_id)
+    name = file_name(file)
     path = next(
         (one for one in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if one.exists()), None
     )
@@ -47,11 +46,8 @@ def find_history(open_file: OpenFile, snapshot: Path, number: int, file: History
 class AnyIds:
     """Stands for the ids in history files where no entry is applied, and so none is looked up: each could be there."""
 
-    def rows_of(self, ids: Sequence[str], originals: Sequence[str] = ()) -> Sequence[int]:
-        return range(1)
-
-    def returned(self, originals: Sequence[str]) -> Mapping[str, tuple[int, int]]:
-        raise AssertionError("no entry can be applied to a state without the ids of its old transfers")
+    def in_doubt(self, ids: Sequence[str]) -> Sequence[str]:
+        return ids
 
 
 @attrs.frozen
@@ -73,31 +69,31 @@ class BackupFile:
 
 @attrs.define(eq=False)
 class BackupHistory:
-    """The history files of one open snapshot. `ids_directory`: where a node has written their ids; None: a reader makes them in memory."""
+    """The history files of one open snapshot."""
 
     _snapshot: SnapshotReader
-    _ids_directory: Path | None = None
-    _readers: dict[int, HistoryReader] = attrs.field(factory=dict)
+    _readers: dict[HistoryFile, HistoryReader] = attrs.field(factory=dict)
     _opened: list[DiskFile] = attrs.field(factory=list)
 
-    def reader(self, number: int, file: HistoryFile) -> HistoryReader:
+    def reader(self, file: HistoryFile) -> HistoryReader:
         """Open a file, or return the reader of one that is open. Raises SnapshotDamaged."""
-        if number not in self._readers:
-            path = self._snapshot.path.with_name(f"{self._snapshot.path.name}, history file {number}")
-            opened = self._snapshot.open_history(number)
+        if file not in self._readers:
+            of_requests = " of requests" if file.kind is RowKind.REQUESTS else ""
+            path = self._snapshot.path.with_name(f"{self._snapshot.path.name}, history file {file.number}{of_requests}")
+            opened = self._snapshot.open_history(file)
             self._opened.append(opened)
-            self._readers[number] = HistoryReader(path, BackupFile(path, opened))
-        return self._readers[number]
+            self._readers[file] = HistoryReader(path, BackupFile(path, opened))
+        return self._readers[file]
 
     def filed(self) -> Filed | None:
         """Return what the snapshot's state has in files, without an index of ids. Raises SnapshotDamaged: their rows have gaps."""
-        files, end = self._snapshot.header.files, 0
-        for number, file in enumerate(files):
-            reader = self.reader(number, file)
-            if reader.first_row != end:
-                raise damaged(reader.path, 0, f"transfers from row {end} on, not {reader.first_row}")
-            end = reader.end_row
-        return Filed(end, files, AnyIds()) if files else None
+        files, ends = self._snapshot.header.files, dict.fromkeys(RowKind, 0)
+        for file in files:
+            reader = self.reader(file)
+            if reader.first_row != ends[file.kind]:
+                raise damaged(reader.path, 0, f"rows from {ends[file.kind]} on, not {reader.first_row}")
+            ends[file.kind] = reader.end_row
+        return Filed(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> None:
         """Read all transfers, and check that opening balances and transfers give the balances (M4). `watch` gets the bytes that were read.
@@ -106,15 +102,15 @@ class BackupHistory:
         """
         balances, held = array("q", [0]), array("q", [0])
         recent: list[TransferRows] = []
-        for block in state.blocks(state.filed_rows):
+        for block in state.blocks(state.filed):
             if isinstance(block, AccountRows):
                 balances.extend(block.initial_balances)
                 held.extend(block.balances)
             elif isinstance(block, TransferRows):
                 recent.append(block)
         try:
-            for number, file in enumerate(self._snapshot.header.files):
-                self._check_file(number, file, balances)
+            for file in self._snapshot.header.files:
+                self._check_file(file, balances)
                 watch(file.size_bytes)
             for rows in recent:
                 _move(balances, rows.sources, rows.targets, rows.amounts, rows.statuses)
@@ -124,22 +120,12 @@ class BackupHistory:
             expected = "balances that follow from the opening balances and all transfers"
             raise SnapshotDamaged(f"{self._snapshot.path}: expected {expected}", expected)
 
-    def _check_file(self, number: int, file: HistoryFile, balances: "array[int]") -> None:
-        reader = self.reader(number, file)
+    def _check_file(self, file: HistoryFile, balances: "array[int]") -> None:
+        reader = self.reader(file)
         if list(reader.content_id())[-1] != file.content_id:
             raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
-        for rows in reader.blocks():
+        for rows in reader.blocks() if file.kind is RowKind.TRANSFERS else ():
             _move(balances, rows.sources.values(), rows.targets.values(), rows.amounts.values(), rows.statuses)
-
-    def open_ids(self, number: int, file: HistoryFile) -> StoredFile | None:
-        """Return the ids of a file; None: there are none."""
-        if self._ids_directory is None:
-            return None
-        path = self._ids_directory / ids_name(file_name(number, file.content_id))
-        return StoredFile(OsDisk(), path) if path.exists() else None
-
-    def write_ids(self, number: int, file: HistoryFile, data: bytes) -> None:
-        """Nothing is written here."""
 
     def close(self) -> None:
         for file in self._opened:

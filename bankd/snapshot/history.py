@@ -1,89 +1,89 @@
-"""Write the oldest transfers to history files before a snapshot, index the ids in these files, and restore a state with both.
+"""Write the oldest transfers and requests to history files before a snapshot, and restore a state that has such files.
 
-All nodes write the same files: file `k` has the transfers in rows `k * file_rows` to `(k + 1) * file_rows - 1`, and takes no part in a snapshot before
-it is complete. A crash leaves files that no snapshot lists yet. The next snapshot needs the same ones, and finds them.
+All nodes write the same files: file `k` of a kind has its rows `k * file_rows` to `(k + 1) * file_rows - 1`, and takes no part in a snapshot before
+it is complete. A crash leaves files that no snapshot lists yet. The next snapshot needs the same ones, and writes them again.
 
-The ids of a file are in a file of their own (storage/id_index.py). If that is missing or damaged, it is made again here.
+A call that blocks waits for one or two turns of a busy event loop, and for the interpreter's lock after each of its system calls. So there are few,
+and each does much.
 """
 
 from array import array
-from collections.abc import Sequence
-from contextlib import closing, suppress
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 import numpy as np
 
 from bankd.core.ledger.core import FrozenState
-from bankd.core.ledger.filed import Filed, HistoryFile
+from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.state_blocks import ROWS_MAX
 from bankd.core.raft.messages import SnapshotRef
-from bankd.errors import DiskFailed, DiskFull
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import DiskFailed
+from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.snapshot.restore import Restored, State, restore
 from bankd.storage.account_table import AccountColumns, Balances
-from bankd.storage.disk import Readable
-from bankd.storage.history_reader import HistoryReader
 from bankd.storage.history_store import HistoryStore
 from bankd.storage.history_writer import HistoryWriter
-from bankd.storage.id_index import ROWS_END, BytesFile, FiledIdsBefore, IdIndex, IdsBuilder, IdsFile
-from bankd.storage.snapshot_format import SnapshotDamaged, damaged
+from bankd.storage.id_index import ROWS_END
+from bankd.storage.id_table import TableBuilder
+from bankd.storage.snapshot_format import HISTORY_FILES_MAX, SnapshotDamaged, filed_kinds
 from bankd.storage.snapshot_reader import SnapshotReader
 from bankd.storage.snapshot_store import SnapshotStore
 from bankd.types import Report, no_report
 
+ACCOUNTS_STEP: Final = 2_000  # whose balances are asked for in one step of a millisecond
+PAGES_STEP: Final = 8  # of the table by account, in the same time
+BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos
 
-class HistorySource(Protocol):
-    """Where history files are read: `HistoryStore`, or `BackupHistory`, which writes no ids."""
-
-    def reader(self, number: int, file: HistoryFile) -> HistoryReader: ...
-    def open_ids(self, number: int, file: HistoryFile) -> Readable | None: ...
-    def write_ids(self, number: int, file: HistoryFile, data: bytes) -> None: ...
+Encode = Callable[[HistoryWriter, TableBuilder, range], Work[None]]  # passes these rows to both
 
 
-ACCOUNTS_STEP: Final = 2_000  # whose balances are asked for in one step of some milliseconds
-BLOCKS_STEP: Final = 32  # written at once: less than a megabyte
+def extend_history(
+    store: HistoryStore,
+    indexer: Indexer,
+    state: FrozenState,
+    file_rows: int,
+    report: Report = no_report,
+    version: int = CLUSTER_VERSION_NEWEST,
+) -> Work[Filed | None]:
+    """Write as many files as the rows in memory fill. Return all that the state has then, or None if there is none.
 
-
-def extend_history(store: HistoryStore, state: FrozenState, file_rows: int, report: Report) -> Work[Filed | None]:
-    """Write as many files as the transfers in memory fill. Return all that the state has then, or None if there is none.
+    `file_rows`: of a file of transfers. `version`: the cluster's.
 
     Raises:
-      SnapshotDamaged: an earlier file cannot be read.
+      SnapshotDamaged, HistoryUnreadable: an earlier file is needed, and cannot be read.
       DiskFull: there is no room. What was written stays.
     """
-    known = state.filed
-    files = () if known is None else known.files
-    index = IdIndex() if known is None else _index_of(known)
-    first, end = len(files) * file_rows, min(state.head.transfers, ROWS_END) // file_rows * file_rows
-    if first == end:
-        return known
-    assert first == state.first_row, f"history files end with row {first}, and memory begins with {state.first_row}"
-    if end - first > file_rows:  # after the upgrade. Some of the files would only take room, until no node takes writes
-        yield from blocking(lambda: store.require_room(end - first, files))
-    balances = yield from _first_balances(state)
-    for row in range(first, end, file_rows):
-        # Transfers that come faster than they are written stay in memory.
-        file = yield from _write_file(store, state, row, file_rows, balances, is_behind=end - first > file_rows)
-        files += (file,)
-        report("transfers written to history files", row + file_rows - first, end - first)
-    added, ids = len(index.files), list[IdsFile]()  # a snapshot that was given up may have added some
-    for number in range(added, len(files)):
-        ids.append((yield from _open_ids(store, number, files[number], number * file_rows)))
-    yield from _add(index, files[added:], ids)
-    return index.filed(end, files)
+    filed = state.filed
+    files = {kind: of_kind(() if filed is None else filed.files, kind) for kind in RowKind}
+    due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in filed_kinds(version)}
+    total = sum(len(firsts) * firsts.step for firsts in due.values())
+    if total > file_rows:  # after the upgrade. Some of the files would only take room, until no node takes writes
+        yield from blocking(lambda: store.require_room(total, () if filed is None else filed.files))
+    done = 0
+    for kind, firsts in due.items():
+        encode: Encode = partial(_encode_requests, state)
+        if kind is RowKind.TRANSFERS and firsts:
+            encode = partial(_encode_transfers, state, (yield from _first_balances(state)))
+        for first in firsts:
+            file, ids = yield from _write_file(store, kind, range(first, first + firsts.step), encode)
+            files[kind] += (file,)
+            filed = yield from indexer.add([one for listed in files.values() for one in listed], collected={file: ids})
+            done += firsts.step
+            report("rows written to history files", done, total)
+    return filed
 
 
-def _index_of(filed: Filed) -> IdIndex:
-    assert isinstance(filed.ids, FiledIdsBefore), f"{filed.ids!r} is not of this driver"
-    return filed.ids.index
-
-
-def _add(index: IdIndex, files: Sequence[HistoryFile], ids: Sequence[IdsFile]) -> Work[None]:
-    """Add files to an index in short calls, so that an entry that needs old transfers can be read for in between."""
-    steps = index.add(files, ids)
-    while not (yield from blocking(lambda: next(steps, True))):
-        pass
+def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> range:
+    """Return the first rows of the files that are complete, and not among the first `files`."""
+    is_transfers = kind is RowKind.TRANSFERS
+    first, end = (state.first_row, state.head.transfers) if is_transfers else (state.first_request, state.head.requests)
+    due = range(files * file_rows, min(end, ROWS_END, HISTORY_FILES_MAX * file_rows) - file_rows + 1, file_rows)
+    assert not due or due.start == first, f"history files end with row {due.start}, and memory begins with {first}"
+    return due
 
 
 def _first_balances(state: FrozenState) -> Work[Balances]:
@@ -98,91 +98,53 @@ def _first_balances(state: FrozenState) -> Work[Balances]:
 
 
 def _write_file(
-    store: HistoryStore,
-    state: FrozenState,
-    first_row: int,
-    file_rows: int,
-    balances: Balances,
-    *,
-    is_behind: bool,
-) -> Work[HistoryFile]:
-    """Write one file and its ids. Afterwards the balances are those behind it. `is_behind`: it takes longer slices, and a fraction of the time."""
-    number = first_row // file_rows
-    writer = yield from blocking(lambda: HistoryWriter(store, first_row, file_rows))
-    columns, ids = AccountColumns(), IdsBuilder()
+    store: HistoryStore, kind: RowKind, rows: range, encode: Encode
+) -> Work[tuple[HistoryFile, TableBuilder]]:
+    """Write one file. Return it, and its ids."""
+    writer = yield from blocking(lambda: HistoryWriter(store, kind, rows.start, len(rows)))
+    ids = TableBuilder(rows.start)
     try:
-        for count, row in enumerate(range(first_row, first_row + file_rows, ROWS_MAX), 1):
-            end = min(row + ROWS_MAX, first_row + file_rows)
-            rows = state.transfer_rows(row, end)
-            writer.encode(state.entry_rows(row, end), rows)
-            columns.add(rows)
-            if not is_behind:
-                yield None
-            ids.add(rows)
-            if not is_behind or count % 2 == 0:
-                yield None
-            if count % BLOCKS_STEP == 0:
-                yield from blocking(writer.flush)
-        pages = yield from blocking(lambda: list(columns.pages(first_row, balances)))
-        file = yield from blocking(lambda: writer.seal(number, pages))
+        yield from encode(writer, ids, rows)
+        return (yield from blocking(lambda: writer.seal(rows.start // len(rows)))), ids
     except DiskFailed:
         yield from blocking(writer.abandon)
         raise
-    yield from blocking(lambda: store.write_ids(number, file, ids.encode(file.content_id)))
-    return file
 
 
-def open_history(
-    store: HistorySource, files: tuple[HistoryFile, ...], report: Report = no_report
-) -> Work[Filed | None]:
-    """Index the ids of the files that a snapshot lists. The files themselves are read when they are needed: if one is damaged, this node gets it from
-    another one meanwhile.
-
-    Raises SnapshotDamaged: the ids of one are missing, and it cannot be read.
-    """
-    if not files:
-        return None
-    index, ids, end = IdIndex(), list[IdsFile](), 0
-    for number, file in enumerate(files):
-        ids.append((yield from _open_ids(store, number, file, end)))
-        end = ids[-1].end_row
-        report("history files opened", number + 1, len(files))
-    yield from _add(index, files, ids)
-    return index.filed(end, files)
-
-
-def _open_ids(store: HistorySource, number: int, file: HistoryFile, first_row: int) -> Work[IdsFile]:
-    """Open the ids of a history file. If they are missing or damaged, make them again."""
-
-    def open_checked() -> IdsFile | None:
-        if (found := store.open_ids(number, file)) is None:
-            return None
-        try:
-            ids = IdsFile(found, first_row, file.content_id)
-            ids.check()
-        except (ValueError, DiskFailed, SnapshotDamaged):
-            return None
-        return ids
-
-    ids = yield from blocking(open_checked)
-    if ids is not None:
-        return ids
-    reader = yield from blocking(lambda: store.reader(number, file))
-    if reader.first_row != first_row:
-        raise damaged(reader.path, 0, f"transfers from row {first_row} on, not {reader.first_row}")
-    builder = IdsBuilder()
-    for row in range(reader.first_row, reader.end_row, ROWS_MAX):
-        block = yield from blocking(partial(reader.block, row))
-        builder.add(block.rows())
+def _encode_transfers(
+    state: FrozenState, balances: Balances, writer: HistoryWriter, ids: TableBuilder, rows: range
+) -> Work[None]:
+    """`balances`: before the first row. Afterwards they are those behind the last one."""
+    columns = AccountColumns()
+    for count, begin in enumerate(rows[::ROWS_MAX], 1):
+        end = min(begin + ROWS_MAX, rows.stop)
+        block = state.transfer_rows(begin, end)
+        writer.encode(state.entry_rows(begin, end), block)
+        columns.add(block)
         yield None
-    data = yield from blocking(lambda: builder.encode(file.content_id))
-    with suppress(DiskFull):  # then the next start makes them again
-        yield from blocking(lambda: store.write_ids(number, file, data))
-    return IdsFile(BytesFile(data), first_row, file.content_id)
+        ids.add(block.ids, block)
+        yield None
+        if count % BLOCKS_STEP == 0:
+            yield from blocking(writer.flush)
+    # The pages are cut on the event loop: in a thread, each of their many small steps would wait for the interpreter's lock.
+    for count, page in enumerate((yield from blocking(lambda: columns.pages(rows.start, balances))), 1):
+        writer.add_page(page)
+        if count % PAGES_STEP == 0:
+            yield None
 
 
-def restore_newest(store: SnapshotStore, report: Report = no_report) -> Restored | None:
+def _encode_requests(state: FrozenState, writer: HistoryWriter, ids: TableBuilder, rows: range) -> Work[None]:
+    for begin in rows[::ROWS_MAX]:
+        block = state.request_rows(begin, min(begin + ROWS_MAX, rows.stop))
+        writer.encode_requests(block)
+        ids.add(block.ids)
+        yield None
+
+
+def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_report) -> Restored | None:
     """Restore the newest snapshot that is sound, reading each at most once; blocks. The store learns which are not.
+
+    A snapshot needs only the ids of its history files. The files themselves are read later: if one is damaged, this node gets it from another one.
 
     Raises:
       DataDirForeign: a newer program, or another cluster, wrote it.
@@ -191,14 +153,14 @@ def restore_newest(store: SnapshotStore, report: Report = no_report) -> Restored
     for snapshot in store.snapshots:
         try:
             with closing(store.open_snapshot(snapshot)) as reader:
-                return Restored(snapshot, run_blocking(_restore_with_history(store, snapshot, reader, report)))
+                return Restored(snapshot, run_blocking(_restore_with_history(indexer, snapshot, reader, report)))
         except SnapshotDamaged as error:
             store.mark_damaged(snapshot, str(error))
     return None
 
 
 def _restore_with_history(
-    store: SnapshotStore, snapshot: SnapshotRef, reader: SnapshotReader, report: Report
+    indexer: Indexer, snapshot: SnapshotRef, reader: SnapshotReader, report: Report
 ) -> Work[State]:
-    filed = yield from open_history(store.history, reader.header.files, report)
+    filed = yield from indexer.add(reader.header.files, report)
     return (yield from restore(snapshot, reader, report, filed))

@@ -1,10 +1,10 @@
-"""Read transfers back from history files, for the ledger: single rows, or a page of a history (core/ledger/filed.py).
+"""Read from history files for the ledger: the rows with certain ids, or a page of a history (core/ledger/filed.py).
 
 A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the interpreter's lock.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice
 from typing import Final, Protocol
@@ -13,29 +13,43 @@ import attrs
 
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FiledTransfer, HistoryFile, PageRead, PageWanted, RowsWanted, Wanted
+from bankd.core.ledger.filed import (
+    FiledIds,
+    FiledTransfer,
+    HistoryFile,
+    PageRead,
+    PageWanted,
+    RecordedRequest,
+    RowKind,
+    RowsRead,
+    RowsWanted,
+    Wanted,
+    of_kind,
+)
 from bankd.core.ledger.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, TEXTS_READ_MAX
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.state_blocks import ROWS_MAX
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history_format import HistoryBlock
 from bankd.storage.history_reader import HistoryReader
+from bankd.storage.id_index import Found, IdIndex
 from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
+IDS_STEP: Final = 256  # looked up in the id index
 PLACES_STEP: Final = 8  # the place of a transfer in its entry takes one or two blocks
 BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
 
 
 class Readers(Protocol):
-    def reader(self, number: int, file: HistoryFile) -> HistoryReader: ...
+    def reader(self, file: HistoryFile) -> HistoryReader: ...
 
 
 class NoHistory:
     """Of a state that has all transfers in memory."""
 
-    def reader(self, number: int, file: HistoryFile) -> HistoryReader:
-        raise AssertionError(f"history file {number} of a state that has none")
+    def reader(self, file: HistoryFile) -> HistoryReader:
+        raise AssertionError(f"history file {file.number} of a state that has none")
 
 
 @attrs.define(eq=False)
@@ -43,18 +57,34 @@ class HistoryFiles:
     """The history files of one state. All methods raise SnapshotDamaged and HistoryUnreadable."""
 
     source: Readers
-    files: tuple[HistoryFile, ...]
+    listed: tuple[HistoryFile, ...]  # of both kinds
+    files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
+        init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
+    )
     blocks_read: int = 0
     _block: HistoryBlock | None = None  # the last one that was read
 
     def reader(self, number: int) -> HistoryReader:
-        return self.source.reader(number, self.files[number])
+        return self.source.reader(self.files[number])
 
     def reader_of(self, row: int) -> HistoryReader:
         return self.reader(row // self.reader(0).end_row)
 
     def transfer(self, row: int) -> FiledTransfer:
         return self.block_of(row).transfer(row)
+
+    def transfers(self, rows: Sequence[int]) -> dict[int, FiledTransfer]:
+        return {row: self.transfer(row) for row in rows}
+
+    def requests(self, rows: Sequence[int]) -> list[tuple[str, RecordedRequest]]:
+        """Return requests with their ids. The rows ascend."""
+        files, found, block = of_kind(self.listed, RowKind.REQUESTS), [], None
+        for row in rows:
+            if block is None or row >= block.first_row + len(block):
+                file = files[row // self.source.reader(files[0]).end_row]
+                block = self.source.reader(file).requests_block(row)
+            found.append(block.request(row))
+        return found
 
     def block_of(self, row: int) -> HistoryBlock:
         block = self._block
@@ -93,8 +123,8 @@ class HistoryFiles:
                 yield from self.reader(number).balances_of(account, begin, end, newest_first=newest_first)
 
 
-def read_history(files: HistoryFiles, wanted: Wanted) -> Work[Mapping[int, FiledTransfer] | PageRead]:
-    """Read what the ledger wants. Raises SnapshotDamaged and HistoryUnreadable."""
+def read_history(files: HistoryFiles, wanted: Wanted) -> Work[RowsRead | PageRead]:
+    """Read what the ledger wants. Raises SnapshotDamaged, HistoryUnreadable and SegmentUnusable."""
     if isinstance(wanted, PageWanted):
         return (yield from _read_page(files, wanted))
     return (yield from _read_rows(files, wanted))
@@ -103,18 +133,47 @@ def read_history(files: HistoryFiles, wanted: Wanted) -> Work[Mapping[int, Filed
 def apply_entry(
     ledger: Ledger, files: HistoryFiles, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]
 ) -> list[Outcome]:
-    """Apply an entry outside of a node, and read from history files what it needs; blocks. Raises SnapshotDamaged."""
+    """Apply an entry outside of a node, and read from history files what it needs; blocks. Raises as `read_history`."""
     while isinstance(decided := ledger.apply(index, time_ns, commands), RowsWanted):
         ledger.supply(run_blocking(_read_rows(files, decided)))
     return decided
 
 
-def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[Mapping[int, FiledTransfer]]:
-    found: dict[int, FiledTransfer] = {}
-    blocks = (list(rows) for _, rows in groupby(sorted(wanted.rows), lambda row: row // ROWS_MAX))
+def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
+    """For an entry, that is one row for each id, however often it was reversed: reading all reversals could take more memory than a node has."""
+    filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
+
+    def note(id_: str, found: Found) -> None:
+        rows.update(found.rows, found.reversals if wanted.entry is None else ())
+        if found.reversals:
+            returned[id_] = sum(found.reversals.values()), len(found.reversals)
+
+    yield from _find(filed.ids, wanted.ids, filed.rows, note)
+    transfers = dict[int, FiledTransfer]()
+    for step in _steps(rows):
+        transfers.update((yield from blocking(partial(files.transfers, step))))
+    request_rows, requests = set[int](), dict[str, RecordedRequest]()
+    yield from _find(
+        filed.request_ids, wanted.request_ids, filed.requests, lambda _, one: request_rows.update(one.rows)
+    )
+    for step in _steps(request_rows):
+        requests.update((yield from blocking(partial(files.requests, step))))
+    return RowsRead(wanted, transfers, returned, requests)
+
+
+def _find(index: FiledIds, ids: Sequence[str], end_row: int, note: Callable[[str, Found], None]) -> Work[None]:
+    for begin in range(0, len(ids), IDS_STEP):
+        assert isinstance(index, IdIndex), f"{index!r} is not of this driver"
+        step = ids[begin : begin + IDS_STEP]
+        for id_, found in zip(step, (yield from blocking(partial(index.find, step, end_row))), strict=True):
+            note(id_, found)
+
+
+def _steps(rows: Iterable[int]) -> Iterator[list[int]]:
+    """Yield the rows in order, those of a few blocks at a time."""
+    blocks = (list(of_block) for _, of_block in groupby(sorted(rows), lambda row: row // ROWS_MAX))
     while step := list(islice(blocks, BLOCKS_STEP)):
-        yield from blocking(lambda step=step: found.update({row: files.transfer(row) for rows in step for row in rows}))  # type: ignore[misc]
-    return found
+        yield [row for of_block in step for row in of_block]
 
 
 @attrs.define(eq=False)

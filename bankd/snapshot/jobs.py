@@ -7,12 +7,28 @@ Closing the generator abandons the work.
 
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import TypeVar
+from enum import Enum
+from typing import Final, TypeVar
 
 T = TypeVar("T")
 
+SLICES_IN_A_ROW_MAX: Final = 64  # some 30 ms, as long as a turn that applies batches
+
 Step = Callable[[], None] | None
 Work = Generator[Step, None, T]
+
+
+class SnapshotEvent(Enum):
+    """What the node logs about these jobs. The values are event names."""
+
+    TAKEN = "snapshot_taken"
+    GIVEN_UP = "snapshot_given_up"
+    HISTORY_DAMAGED = "history_damaged"
+    HISTORY_UNREADABLE = "history_unreadable"
+    INDEX_DAMAGED = "id_index_damaged"
+    DAMAGED = "snapshot_damaged"
+    RECEIVED = "snapshot_received"
+    NOT_RECEIVED = "snapshot_not_received"
 
 
 def blocking(call: Callable[[], T]) -> Work[T]:
@@ -29,6 +45,28 @@ def next_step(work: Work[T], error: Exception | None = None) -> Step:
       StopIteration: it has ended.
     """
     return next(work) if error is None else work.throw(error)
+
+
+def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
+    """Leave out the pauses of work while it has done fewer slices than are due, but not so many in a row that heartbeats would be late."""
+    error: Exception | None = None
+    done = in_a_row = 0
+    while True:
+        try:
+            step = next_step(work, error)
+        except StopIteration as ended:
+            result: T = ended.value
+            return result
+        error = None
+        if step is None:
+            done, in_a_row = done + 1, in_a_row + 1
+            if done < slices_due() and in_a_row < SLICES_IN_A_ROW_MAX:
+                continue
+        in_a_row = 0
+        try:
+            yield step
+        except Exception as failure:  # the work handles it, or raises it again
+            error = failure
 
 
 def run_blocking(work: Work[T]) -> T:

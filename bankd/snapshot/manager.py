@@ -15,12 +15,7 @@ What happens after a failure:
 
 After each sealed snapshot, taken or received, the log is pruned up to the index that two snapshots cover.
 
-Since cluster version 5, taking a snapshot begins with writing the oldest transfers to history files (history.py). `reading_rows` reads transfers back
-for the replica, and `reading_pages` pages of histories, which take longer. Entries of the log wait for rows alone. `checking` reads all of them from
-time to time, so that damage is found early.
-
-A history file that is damaged, or cannot be read, costs nothing but what needs it: the node keeps its log and its vote, names the file (`unusable`),
-and gets it from another node (node/history_repair.py). Other snapshots would list the same file, so none is taken for that.
+Since cluster version 5, taking a snapshot begins with writing the oldest rows to history files (history.py). history_jobs.py looks after these.
 """
 
 from collections.abc import Callable
@@ -30,7 +25,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import FILE_ROWS, Filed, HistoryFile, RowsWanted, Wanted
+from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.filed import FILE_ROWS, Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.state_blocks import ROWS_MAX, StateHead
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted
@@ -39,7 +35,6 @@ from bankd.core.replica.events import (
     ChunkRead,
     ChunkWritten,
     Event,
-    HistoryRead,
     SnapshotFailed,
     SnapshotReceived,
     SnapshotSealed,
@@ -47,14 +42,15 @@ from bankd.core.replica.events import (
 )
 from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import DataDirForeign, DiskFull, MustRestart, Refusal
-from bankd.snapshot.history import extend_history, open_history
-from bankd.snapshot.history_reads import HistoryFiles, read_history
-from bankd.snapshot.jobs import JobQueue, Work, blocking
+from bankd.snapshot.history import extend_history
+from bankd.snapshot.history_jobs import HistoryJobs
+from bankd.snapshot.indexing import Indexer
+from bankd.snapshot.jobs import JobQueue, SnapshotEvent, Work, blocking, keeping_pace
 from bankd.snapshot.restore import blocks_of, restore
 from bankd.status import SnapshotPart
 from bankd.storage.history_format import file_name
 from bankd.storage.history_reader import HistoryUnreadable
-from bankd.storage.history_store import HistoryStore
+from bankd.storage.history_store import ID_BYTES, ROW_BYTES
 from bankd.storage.snapshot_format import CHUNK_BYTES_MAX, SnapshotDamaged, SnapshotHeader
 from bankd.storage.snapshot_reader import SnapshotReader
 from bankd.storage.snapshot_store import SnapshotGone, SnapshotStore
@@ -65,8 +61,10 @@ from bankd.wire.snapshot_codec import PART_BYTES_MAX, snapshot_damaged, snapshot
 from bankd.wire.snapshot_rows import encode_block
 
 SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds
-FILED_ROWS_OF_ONE: Final = 20  # so many in history files take the memory of one that is not
-READS_WAITING_MAX: Final = 2**31  # the replica limits them
+FILED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
+ROWS_PER_SLICE: Final = (
+    32  # a snapshot with a history file has some 1,400 slices, and is done after a sixth of the next file
+)
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
 READERS_MAX: Final = 4  # open snapshots; one that is deleted meanwhile stays readable
 
@@ -77,18 +75,6 @@ class Fit(Enum):
     BESIDE = "beside its own state"
     INSTEAD = "in place of its own state"
     NOWHERE = "nowhere"
-
-
-class SnapshotEvent(Enum):
-    """What the node logs about snapshots. The values are event names."""
-
-    TAKEN = "snapshot_taken"
-    GIVEN_UP = "snapshot_given_up"
-    HISTORY_DAMAGED = "history_damaged"
-    HISTORY_UNREADABLE = "history_unreadable"
-    DAMAGED = "snapshot_damaged"
-    RECEIVED = "snapshot_received"
-    NOT_RECEIVED = "snapshot_not_received"
 
 
 class _HistoryUnusable(Exception):
@@ -108,19 +94,15 @@ class SnapshotManager:
     _log_event: Callable[[SnapshotEvent, LogIndex, str], None]
     _sent_bytes: int = attrs.field(kw_only=True, default=SENT_BYTES)
     _file_rows: int = attrs.field(kw_only=True, default=FILE_ROWS)  # of a history file
+    _indexer: Indexer = attrs.field(  # that the start has used
+        kw_only=True, default=attrs.Factory(lambda own: Indexer(own._store.history), takes_self=True)
+    )
+    history: HistoryJobs = attrs.field(init=False)
     taking: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=1))
     sending: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX))
     receiving: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX, urgent=True))
-    reading_rows: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=READS_WAITING_MAX, urgent=True))
-    reading_pages: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=READS_WAITING_MAX, urgent=True))
-    checking: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=1))
     report: Report = attrs.field(init=False, default=no_report)  # the node sets it, and `fit`
     fit: Callable[[int], Fit] = attrs.field(init=False, default=lambda rows: Fit.BESIDE)  # for so many rows
-    _files: tuple[HistoryFile, ...] = attrs.field(init=False)  # that the replica's state has
-    _next_check: int = attrs.field(init=False, default=0)  # number of a history file
-    unusable: dict[str, SnapshotDamaged | HistoryUnreadable] = attrs.field(
-        init=False, factory=dict
-    )  # history files by name, until all of the file is read without an error
     sealed_bytes: int = attrs.field(init=False, default=0)  # the room that sealed snapshots take
     newest_time_ns: int = attrs.field(
         init=False, default=0
@@ -133,24 +115,29 @@ class SnapshotManager:
     def __attrs_post_init__(self) -> None:
         self.sealed_bytes = self._store.size_bytes
         self.newest_time_ns = self._store.newest_time_ns
-        self._files = self._store.newest_files
-
-    @property
-    def history(self) -> HistoryStore:
-        return self._store.history
+        store = self._store
+        self.history = HistoryJobs(store.history, self._indexer, store.newest_files, self._post, self._log_event)
 
     @property
     def job_queues(self) -> tuple[JobQueue, ...]:
-        return self.taking, self.sending, self.receiving, self.reading_rows, self.reading_pages, self.checking
+        return self.taking, self.sending, self.receiving, *self.history.job_queues
+
+    def due_history_bytes(self, ledger: Ledger) -> int:
+        """Estimate the room for the next file of transfers, with its ids, if the ledger has all of them; otherwise 0."""
+        filed = ledger.filed
+        if ledger.transfer_count - (0 if filed is None else filed.rows) < self._file_rows:
+            return 0
+        newest = () if filed is None else of_kind(filed.files, RowKind.TRANSFERS)[-1:]  # with memos it is larger
+        return max([ROW_BYTES * self._file_rows, *[file.size_bytes + ID_BYTES * self._file_rows for file in newest]])
 
     def handle_effects(self, effects: Effects) -> None:
         """Put the snapshot work that a turn asks for into the queues."""
         if effects.snapshot_due is not None:
-            self.taking.put(partial(self._take, effects.snapshot_due))
+            self.taking.put(partial(self._take_in_time, effects.snapshot_due))
         for wanted in effects.chunks_wanted:
             self.sending.put(partial(self._send, wanted))
         for asked in effects.wanted:
-            self._read_later(asked)
+            self.history.read_later(asked)
         for received in effects.chunks_received:
             self.receiving.put(partial(self._receive, received))
 
@@ -162,11 +149,17 @@ class SnapshotManager:
 
     # Taking
 
+    def _take_in_time(self, due: SnapshotDue) -> Work[None]:
+        """Rows that come meanwhile stay in memory. So the faster they come, the more of the event loop a snapshot takes."""
+        return keeping_pace(self._take(due), lambda: due.state.later_rows // ROWS_PER_SLICE)
+
     def _take(self, due: SnapshotDue) -> Work[None]:
         filed = None
         try:
             if due.version >= HISTORY_SINCE:
-                filed = yield from extend_history(self.history, due.state, self._file_rows, self.report)
+                filed = yield from extend_history(
+                    self._store.history, self._indexer, due.state, self._file_rows, self.report, due.version
+                )
         except (DiskFull, SnapshotDamaged, HistoryUnreadable) as error:
             # What cannot be read was just written, and is in no snapshot. The next one writes it again.
             self._give_up(due, error)
@@ -198,7 +191,7 @@ class SnapshotManager:
             self._give_up(due, error)
             return
         self.newest_time_ns = max(self.newest_time_ns, due.time_ns)
-        self._list_files(header.files)
+        self.history.list_files(header.files)
         pruned = yield from self._delete_covered(event.covered_index)
         self._log_event(SnapshotEvent.TAKEN, due.index, f"{event.snapshot.size_bytes} bytes, {pruned} segments deleted")
         self._post(event)
@@ -282,17 +275,17 @@ class SnapshotManager:
     ) -> Work[bytes]:
         """Verify all of a history file once before any of it is sent."""
         file = files[number]
-        known = self.unusable.get(file_name(number, file.content_id))
+        known = self.history.unusable.get(file_name(file))
         if isinstance(known, SnapshotDamaged):  # a follower asks again and again
             raise _HistoryUnusable(str(known))
         try:
-            if not self.history.is_checked(number, file):
-                yield from self._check(number, file)
+            if not self._store.history.is_checked(file):
+                yield from self.history.check(file)
             begin = offset - (snapshot.size_bytes - sum(file.size_bytes for file in files[number:]))
             # Not by the snapshot's reader: that may still have a file open that was replaced.
-            return (yield from blocking(lambda: self.history.reader(number, file).pread(size, begin)))
+            return (yield from blocking(lambda: self._store.history.reader(file).pread(size, begin)))
         except (SnapshotDamaged, HistoryUnreadable) as error:
-            self._note_unusable(error)
+            self.history.note_unusable(error)
             raise _HistoryUnusable(str(error)) from error
 
     def _reader(self, snapshot: SnapshotRef) -> Work[SnapshotReader]:
@@ -331,57 +324,6 @@ class SnapshotManager:
         if (reader := self._readers.pop(snapshot, None)) is not None:
             yield from blocking(reader.close)
 
-    # History files
-
-    def _list_files(self, files: tuple[HistoryFile, ...]) -> None:
-        """A snapshot lists these files. All nodes make the same ones, so a shorter list is that of an older state."""
-        if len(files) > len(self._files):
-            self._files = files
-
-    def _read_later(self, wanted: Wanted) -> None:
-        queue = self.reading_rows if isinstance(wanted, RowsWanted) else self.reading_pages
-        queue.put(partial(self._read_history, wanted))
-
-    def _read_history(self, wanted: Wanted) -> Work[None]:
-        """Read what the replica wants."""
-        result = None
-        try:
-            result = yield from read_history(HistoryFiles(self.history, self._files), wanted)
-        except (SnapshotDamaged, HistoryUnreadable) as error:
-            self._note_unusable(error)
-        self._post(HistoryRead(wanted, result))
-
-    def check_history(self) -> None:
-        """Read the next history file as a whole, and those that are missing or were unusable, unless that is still being done."""
-        if self._files:
-            self.checking.put(self._check_next)
-
-    def _check_next(self) -> Work[None]:
-        next_number = self._next_check % len(self._files)
-        self._next_check = next_number + 1
-        for number, file in enumerate(self._files):
-            is_unusable = file_name(number, file.content_id) in self.unusable or not self.history.has(number, file)
-            if number == next_number or is_unusable:
-                try:
-                    yield from self._check(number, file)
-                except (SnapshotDamaged, HistoryUnreadable) as error:
-                    self._note_unusable(error)
-
-    def _check(self, number: int, file: HistoryFile) -> Work[None]:
-        steps = self.history.check(number, file)
-        while (yield from blocking(lambda: next(steps, True))) is None:
-            yield None
-        self.unusable.pop(file_name(number, file.content_id), None)
-
-    def _note_unusable(self, error: SnapshotDamaged | HistoryUnreadable) -> None:
-        assert error.path is not None, f"{error} names no history file"
-        name = error.path.name
-        if name not in self.unusable:
-            is_damaged = isinstance(error, SnapshotDamaged)
-            event = SnapshotEvent.HISTORY_DAMAGED if is_damaged else SnapshotEvent.HISTORY_UNREADABLE
-            self._log_event(event, LogIndex(0), str(error))
-        self.unusable[name] = error
-
     # Receiving
 
     def _receive(self, chunk: ChunkReceived) -> Work[None]:
@@ -409,12 +351,12 @@ class SnapshotManager:
                 self._ignored_content_id = snapshot.content_id
             path = error.path if isinstance(error, SnapshotDamaged) else None
             if path is not None:  # of a history file that was here already: otherwise it would be skipped again
-                yield from blocking(lambda: self.history.set_aside(path))
+                yield from blocking(lambda: self._store.history.set_aside(path))
             yield from blocking(incoming.abandon)
 
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
         snapshot = incoming.snapshot
-        rows = yield from _count_rows(incoming, len(incoming.files) * self._file_rows)
+        rows = yield from _count_rows(incoming, sum(file.kind.file_rows(self._file_rows) for file in incoming.files))
         fit = self.fit(rows)
         if fit is Fit.NOWHERE:
             self._ignored_content_id = snapshot.content_id
@@ -423,12 +365,12 @@ class SnapshotManager:
             return
         if fit is Fit.INSTEAD:
             yield from self._restart_with(incoming)
-        filed = yield from open_history(self.history, incoming.files, self.report)
+        filed = yield from self._indexer.add(incoming.files, self.report)
         state = yield from restore(snapshot, incoming, self.report, filed)
         covered_index = (yield from blocking(lambda: self._seal(incoming))).covered_index
         yield from self._delete_covered(covered_index)
         self._received_index = snapshot.index
-        self._list_files(incoming.files)
+        self.history.list_files(incoming.files)
         self.newest_time_ns = max(self.newest_time_ns, state.header.time_ns)
         self._log_event(SnapshotEvent.RECEIVED, snapshot.index, f"{snapshot.size_bytes} bytes")
         self._post(
@@ -461,9 +403,8 @@ def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
 def _write(due: SnapshotDue, filed: Filed | None, writer: SnapshotWriter, report: Report) -> Work[None]:
     """Encode the state block by block, a slice each, and write it in chunks. Joining a chunk takes longer than a slice."""
     blocks: list[bytes] = []
-    filed_rows = 0 if filed is None else filed.rows
-    size, rows = 0, due.state.head.rows - filed_rows
-    for number, block in enumerate(due.state.blocks(filed_rows)):
+    size, rows = 0, due.state.head.rows - (0 if filed is None else filed.rows + filed.requests)
+    for number, block in enumerate(due.state.blocks(filed)):
         encoded = encode_block(block)
         if size + len(encoded) > CHUNK_BYTES_MAX:
             yield from blocking(partial(_add, writer, blocks))

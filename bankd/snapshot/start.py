@@ -29,6 +29,7 @@ import attrs
 from bankd.config import Config
 from bankd.config.settings import StorageSection
 from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.raft.core import ConfigurationCodec, Raft, RaftOptions, RandomSource
 from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.replica.core import Applied, EntryCodec, Replica, SnapshotPolicy
@@ -36,6 +37,7 @@ from bankd.core.replica.writes import ENTRY_BYTES_MAX
 from bankd.core.versions import CALLS_CHECKED_SINCE, CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.errors import LogDamaged, MustRefill, NodeError
 from bankd.snapshot.history import restore_newest
+from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.restore import Restored
 from bankd.snapshot.start_decision import Action, Decision, Found, decide_start
 from bankd.storage.damaged_log import RefillMarker, finish_setting_aside, is_set_aside, read_marker, set_log_aside
@@ -78,6 +80,7 @@ class Opened:
     data_dir: DataDir
     wal: Wal
     store: SnapshotStore
+    indexer: Indexer
     recovered: Recovered
     configuration: bytes  # as of the snapshot, or what the cluster began with: the body of its entry
     addresses: Mapping[NodeId, str]  # of the newest
@@ -164,7 +167,8 @@ def open_disk(
         min_free_bytes = _min_free_bytes(config.storage, disk, data_dir.path)
         reserve_bytes = int(min_free_bytes * LOG_SHARE)
         store = SnapshotStore.open(disk, data_dir.snapshot_dir, identity.cluster_id, reserve_bytes, version_max)
-        restored = restore_newest(store, report)
+        indexer = Indexer(store.history)
+        restored = restore_newest(store, indexer, report)
         covered_index = LogIndex(0) if restored is None else restored.snapshot.index
         place = None if restored is None else (restored.snapshot.index, restored.snapshot.term)
         found = attrs.evolve(found, voters=_voters(config, peers, restored), snapshot=place)
@@ -190,8 +194,8 @@ def open_disk(
     # The file knows best where a member is now; it cannot make one.
     current = {node_id: config.cluster.bootstrap.get(node_id, address) for node_id, address in addresses.items()}
     return Opened(
-        data_dir, wal, store, recovered, configuration, current, restored, refill, peers, min_free_bytes, version_max
-    )
+        data_dir, wal, store, indexer, recovered, configuration, current, restored, refill, peers, min_free_bytes, version_max
+    )  # fmt: skip
 
 
 def wal_options(config: Config, new_nonce: Callable[[], int]) -> WalOptions:
@@ -304,11 +308,12 @@ def make_replica(
     *,
     options: RaftOptions | None = None,
     entry_bytes_max: int = ENTRY_BYTES_MAX,
+    snapshot_rows: int = FILE_ROWS,
 ) -> Replica:
     """The replica as restored from disk. Nothing after the snapshot, or after the first entry, is applied: the next leader
     says how far to go. The restored state is given away.
 
-    `random` draws election timeouts: they only have to differ between nodes. `options` None: `raft_options`.
+    `random` draws election timeouts: they only have to differ between nodes. `options` None: `raft_options`. `snapshot_rows`: see `SnapshotPolicy`.
     """
     snapshot = None if opened.restored is None else opened.restored.snapshot
     has_version = opened.version_max > CLUSTER_VERSION_FIRST
@@ -335,7 +340,9 @@ def make_replica(
         codec=EntryCodec(encode_batch_head, decode_batch, opened.version_max),
         waiting_calls_max=config.limits.max_in_flight,
         entry_bytes_max=entry_bytes_max,
-        snapshot_policy=SnapshotPolicy(config.storage.snapshot_every, config.storage.snapshot_every_size_bytes),
+        snapshot_policy=SnapshotPolicy(
+            config.storage.snapshot_every, config.storage.snapshot_every_size_bytes, snapshot_rows
+        ),
         snapshot=snapshot,
         # Programs that know no TLS, and so check no calls, cannot connect to a node that requires it.
         version_of_all=CLUSTER_VERSION_FIRST if config.tls.takes_plaintext else CALLS_CHECKED_SINCE,

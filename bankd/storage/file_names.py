@@ -19,7 +19,8 @@ SNAPSHOT_SUFFIX: Final = ".snap"
 STATE_SUFFIX: Final = ".state"  # of a snapshot that lists history files, which it needs
 SNAPSHOT_SUFFIXES: Final = (SNAPSHOT_SUFFIX, STATE_SUFFIX)
 HISTORY_SUFFIX: Final = ".rows"
-IDS_SUFFIX: Final = ".ids"  # after the name of a history file, without its suffix
+REQUESTS_SUFFIX: Final = ".requests"  # of a history file with requests to open an account
+IDS_SUFFIX: Final = ".ids"  # of a segment of the id index
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file
 

@@ -15,13 +15,15 @@ in every later version of this program. So it contains nothing of a cluster or a
 
 The columns are those of history_columns.py. Rows are counted from the bank's first one. The content id is a BLAKE2b hash of all bytes.
 
-A file is called `<number>-<content id>.rows`: the number, from 0, in decimal with 10 digits.
+A file of requests to open an account has another magic, other blocks (`encode_requests`), no times and no table.
+
+A file is called `<number>-<content id>.rows`, or `.requests`: the number, from 0 for each kind, in decimal with 10 digits.
 """
 
 import hashlib
 import re
 from array import array
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from struct import Struct
 from typing import Final
 
@@ -29,15 +31,16 @@ import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer
-from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, TransferRows
+from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
+from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.core.ledger.transfers import WITH_AVAILABLE, missing_accounts
-from bankd.storage.file_names import HISTORY_SUFFIX
+from bankd.storage.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
 from bankd.storage.history_columns import ColumnReader, Ids, Numbers, Texts, encode_ids, encode_numbers, encode_texts
 from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId
 
 FORMAT: Final = 1  # another one needs a new cluster version: all nodes must write the same files
-MAGIC: Final = b"BANKHIS\n"
+MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
+SUFFIXES: Final[Mapping[RowKind, str]] = {RowKind.TRANSFERS: HISTORY_SUFFIX, RowKind.REQUESTS: REQUESTS_SUFFIX}
 CONTENT_ID_BYTES: Final = 16
 BLOCK_BYTES_MAX: Final = 1 << 20  # with the longest ids and texts it has less than 512 KiB
 PAGE_ENTRIES: Final = 1024  # of the table by account: a page has about 10 KB
@@ -50,17 +53,17 @@ HEAD_BYTES: Final = _HEAD.size
 FOOTER_BYTES: Final = _FOOTER.size
 
 _INVALID_ACCOUNT: Final = int(TransferStatus.COMMITTED_INVALID_ACCOUNT)
-_NAME: Final = re.compile(rf"(\d{{10}})-([0-9a-f]{{32}}){re.escape(HISTORY_SUFFIX)}", re.ASCII)
+_NAME: Final = re.compile(rf"\d{{10}}-([0-9a-f]{{32}})(?:{'|'.join(map(re.escape, SUFFIXES.values()))})", re.ASCII)
 
 
-def file_name(number: int, content_id: bytes) -> str:
-    return f"{number:010}-{content_id.hex()}{HISTORY_SUFFIX}"
+def file_name(file: HistoryFile) -> str:
+    return f"{file.number:010}-{file.content_id.hex()}{SUFFIXES[file.kind]}"
 
 
-def parse_name(name: str) -> tuple[int, bytes] | None:
-    """Return the number and the content id in a history file's name; None: no history file is called that."""
+def content_id_in(name: str) -> bytes | None:
+    """Return the content id in a history file's name; None: no history file is called that."""
     match = _NAME.fullmatch(name)
-    return None if match is None else (int(match[1]), bytes.fromhex(match[2]))
+    return None if match is None else bytes.fromhex(match[1])
 
 
 def content_hash() -> "hashlib.blake2b":
@@ -212,6 +215,54 @@ def decode_block(data: bytes, first_row: int) -> HistoryBlock:
     return block
 
 
+def encode_requests(rows: RequestRows) -> bytes:
+    numbers = map(encode_numbers, (rows.initial_balances, rows.indexes, rows.answers))
+    return b"".join([encode_ids(rows.ids), encode_ids(rows.accounts), *numbers])
+
+
+@attrs.define(eq=False)
+class RequestsBlock:
+    """Requests to open an account that are next to each other. `first_row` is the row of the first one."""
+
+    first_row: int
+    ids: Ids
+    accounts: Ids
+    initial_balances: Numbers
+    indexes: Numbers
+    answers: bytes
+
+    def __len__(self) -> int:
+        return len(self.answers)
+
+    def rows(self) -> RequestRows:
+        return RequestRows(
+            ids=[TxId(id_) for id_ in self.ids.values()],
+            accounts=[AccountId(id_) for id_ in self.accounts.values()],
+            initial_balances=array("q", self.initial_balances.values()),
+            indexes=array("Q", self.indexes.values()),
+            answers=self.answers,
+        )
+
+    def request(self, row: int) -> tuple[str, RecordedRequest]:
+        """Return the request in a row, with its id."""
+        at = row - self.first_row
+        return self.ids[at], RecordedRequest(
+            self.accounts[at], self.initial_balances[at], self.answers[at], self.indexes[at]
+        )
+
+
+def decode_requests(data: bytes, first_row: int) -> RequestsBlock:
+    """Raises ValueError: these bytes are no block of requests."""
+    reader = ColumnReader(data, ROWS_MAX)
+    block = RequestsBlock(
+        first_row, reader.ids(), reader.ids(), reader.numbers(), reader.numbers(), reader.small_numbers()
+    )
+    reader.end()
+    lengths = {len(block.ids), len(block.accounts), len(block.initial_balances), len(block.indexes)}
+    _require(0 < len(block) <= ROWS_MAX and lengths == {len(block)}, "rows")
+    return block
+
+
 def _count(statuses: bytes, *wanted: int) -> int:
     return sum([statuses.count(status) for status in wanted])
 
@@ -288,14 +339,15 @@ class PartsBuilder:
 
 @attrs.frozen(eq=False)
 class Directory:
+    kind: RowKind
     first_row: int
     rows: int
     blocks: Parts
     pages: Parts
 
 
-def encode_head(first_row: int, rows: int) -> bytes:
-    return _HEAD.pack(MAGIC, FORMAT, rows, first_row)
+def encode_head(kind: RowKind, first_row: int, rows: int) -> bytes:
+    return _HEAD.pack(MAGICS[kind], FORMAT, rows, first_row)
 
 
 def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder) -> bytes:
@@ -321,7 +373,8 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
     if len(head) != HEAD_BYTES or crc32c(directory, crc32c(head)) != crc:
         raise ValueError("a directory with a right checksum")
     magic, format_, rows, first_row = _HEAD.unpack(head)
-    if magic != MAGIC or format_ != FORMAT:
+    kind = next((kind for kind in RowKind if MAGICS[kind] == magic), None)
+    if kind is None or format_ != FORMAT:
         raise ValueError(f"a history file of format {FORMAT}, not {format_}")
     reader = ColumnReader(directory, PARTS_MAX)
     blocks = _parts(reader, HEAD_BYTES)
@@ -329,7 +382,7 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
     reader.end()
     if pages.begins[-1] + len(directory) + FOOTER_BYTES != size_bytes or len(blocks) != -(-rows // ROWS_MAX):
         raise ValueError("a directory that fits its file")
-    return Directory(first_row, rows, blocks, pages)
+    return Directory(kind, first_row, rows, blocks, pages)
 
 
 def _parts(reader: ColumnReader, begin: int) -> Parts:

@@ -1,16 +1,17 @@
-"""Read one history file: single transfers, the transfers of an account, or all of it.
+"""Read one history file: single rows, the transfers of an account, or all of it.
 
 Each part is checked when it is read. A wrong checksum is `SnapshotDamaged`, like any other damage of what snapshots consist of. If the bytes cannot be
 read, that is no damage yet, but `HistoryUnreadable`. The directory is kept in memory: 40 KB for 262,144 transfers.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from fastcrc.crc32 import iscsi as crc32c
 
+from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.state_blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.disk import Readable
@@ -19,10 +20,12 @@ from bankd.storage.history_format import (
     HEAD_BYTES,
     HistoryBlock,
     Parts,
+    RequestsBlock,
     content_hash,
     decode_block,
     decode_directory,
     decode_page,
+    decode_requests,
     directory_bytes,
 )
 from bankd.storage.snapshot_format import damaged
@@ -87,15 +90,28 @@ class HistoryReader:
         return self._directory.blocks.keys[0]
 
     def block(self, row: int) -> HistoryBlock:
-        """Return the block that has this row."""
-        number = (row - self.first_row) // ROWS_MAX
-        first_row = self.first_row + number * ROWS_MAX
-        return self._part(self._directory.blocks, number, lambda data: decode_block(data, first_row))
+        """Return the block of transfers that has this row."""
+        return self._blocks(row, 1, decode_block)[0]
+
+    def requests_block(self, row: int) -> RequestsBlock:
+        """The same in a file of requests."""
+        return self._blocks(row, 1, decode_requests)[0]
 
     def blocks(self) -> Iterator[HistoryBlock]:
-        """Give all blocks in order."""
+        """Give all blocks of transfers in order."""
         for row in range(self.first_row, self.end_row, ROWS_MAX):
             yield self.block(row)
+
+    def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:
+        """Return up to so many blocks of either kind, from the one that has this row on. They take one read."""
+        if self._directory.kind is RowKind.REQUESTS:
+            return self._blocks(row, count, decode_requests)
+        return self._blocks(row, count, decode_block)
+
+    def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
+        parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
+        numbers = range(first, min(first + count, len(parts)))
+        return self._parts(parts, numbers, lambda data, number: decode(data, self.first_row + number * ROWS_MAX))
 
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the row after the last one."""
@@ -124,7 +140,7 @@ class HistoryReader:
         behind = bisect_left(keys, (account, end))
         numbers = range(first, behind)
         for number in reversed(numbers) if newest_first else numbers:
-            page = self._part(firsts, number, decode_page)
+            [page] = self._parts(firsts, range(number, number + 1), lambda data, _: decode_page(data))
             places = page.entries_of(account)
             for place in reversed(places) if newest_first else places:
                 if begin <= page.rows[place] < end:
@@ -145,15 +161,20 @@ class HistoryReader:
         except DiskFailed as error:
             raise HistoryUnreadable(self.path, error) from error
 
-    def _part(self, parts: Parts, number: int, decode: Callable[[bytes], T]) -> T:
-        begin, end = parts.begins[number], parts.begins[number + 1]
-        data = self.pread(end - begin, begin)
-        if len(data) != end - begin or crc32c(data) != parts.crcs[number]:
-            raise damaged(self.path, begin, f"{end - begin} bytes with checksum {parts.crcs[number]:08x}")
-        try:
-            return decode(data)
-        except ValueError as error:
-            raise damaged(self.path, begin, f"what its program wrote, not {error}") from error
+    def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
+        """Read parts that follow each other. `decode` gets the bytes and the number of each."""
+        offset, decoded = parts.begins[numbers.start], list[T]()
+        joined = self.pread(parts.begins[numbers.stop] - offset, offset)
+        for number in numbers:
+            begin, end = parts.begins[number], parts.begins[number + 1]
+            data = joined[begin - offset : end - offset]
+            if len(data) != end - begin or crc32c(data) != parts.crcs[number]:
+                raise damaged(self.path, begin, f"{end - begin} bytes with checksum {parts.crcs[number]:08x}")
+            try:
+                decoded.append(decode(data, number))
+            except ValueError as error:
+                raise damaged(self.path, begin, f"what its program wrote, not {error}") from error
+        return decoded
 
 
 class _Pairs:

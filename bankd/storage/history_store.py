@@ -8,11 +8,11 @@ A file is open only while it is read. So any number of them takes no descriptors
 A file is deleted when no kept snapshot lists it, and none in progress needs it. If a follower finds damage in one while it restores the leader's
 snapshot, it renames that file (`DAMAGED_SUFFIX`), so that the leader sends it again.
 
-The ids of a file are in a second one, which only this node uses (id_index.py).
+The segments of the id index are in the same folder (id_segment.py). Only this node uses them, and snapshot/indexing.py says which ones it needs.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -20,14 +20,15 @@ import attrs
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DiskFailed
-from bankd.storage.disk import Disk, Readable
-from bankd.storage.file_names import DAMAGED_SUFFIX, HISTORY_SUFFIX, IDS_SUFFIX, TEMPORARY_SUFFIX
-from bankd.storage.history_format import content_hash, file_name, parse_name
+from bankd.storage.disk import Disk, DiskFile, Readable
+from bankd.storage.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, TEMPORARY_SUFFIX
+from bankd.storage.history_format import content_hash, content_id_in, file_name
 from bankd.storage.history_reader import HistoryReader
 from bankd.storage.pending_file import SYNC_BYTES, PendingFile, require_room
 from bankd.storage.snapshot_format import damaged
 
-ROW_BYTES: Final = 70  # of a transfer and its id
+ID_BYTES: Final = 15  # in the index
+ROW_BYTES: Final = 55 + ID_BYTES  # of a transfer without texts
 
 
 class HistoryStore:
@@ -49,7 +50,7 @@ class HistoryStore:
         for name in disk.listdir(directory):
             if name.endswith(TEMPORARY_SUFFIX):
                 disk.unlink(directory / name)
-            elif parse_name(name) is not None:
+            elif content_id_in(name) is not None:
                 file = disk.open(directory / name)
                 self._sizes[name] = file.size()
                 file.close()
@@ -59,8 +60,8 @@ class HistoryStore:
         """The room that history files take, without their ids."""
         return sum(self._sizes.values())
 
-    def has(self, number: int, file: HistoryFile) -> bool:
-        return self._sizes.get(file_name(number, file.content_id)) == file.size_bytes
+    def has(self, file: HistoryFile) -> bool:
+        return self._sizes.get(file_name(file)) == file.size_bytes
 
     def create(self, name: str) -> PendingFile:
         """Begin a file under a temporary name; `publish` it as `name`, or call `add` for a history file."""
@@ -69,23 +70,22 @@ class HistoryStore:
             self._disk.fsync_dir(self.directory.parent)
         return PendingFile(self._disk, self.directory / f"{name}{TEMPORARY_SUFFIX}", self._reserve_bytes)
 
-    def add(self, draft: PendingFile, number: int, content_id: bytes) -> HistoryFile:
+    def add(self, draft: PendingFile, file: HistoryFile) -> None:
         """Make a complete file durable under its name. It replaces the one that is there, which may be damaged."""
-        file, name = HistoryFile(content_id, draft.size), file_name(number, content_id)
+        name = file_name(file)
         self._forget(name)
         draft.publish(name)
         self._sizes[name] = draft.size
         self._unlisted.add(name)
-        return file
 
     def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
         """Raise DiskFull unless the files of so many more transfers fit, and leave what the node needs to take writes."""
         written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
         require_room(self._disk, self.directory, max(0, ROW_BYTES * rows - written), 2 * self._reserve_bytes)
 
-    def copy(self, number: int, file: HistoryFile, source: Readable) -> None:
+    def copy(self, file: HistoryFile, source: Readable) -> None:
         """Copy a file of another directory. Raises SnapshotDamaged: it is not the one that was listed."""
-        copy = HistoryCopy(self, number, file)
+        copy = HistoryCopy(self, file)
         try:
             while copy.size < file.size_bytes and (data := source.pread(SYNC_BYTES, copy.size)):
                 copy.append(data)
@@ -93,39 +93,42 @@ class HistoryStore:
         finally:
             copy.abandon()
 
-    def reader(self, number: int, file: HistoryFile) -> HistoryReader:
-        """Return what reads the transfers of a file.
+    def reader(self, file: HistoryFile) -> HistoryReader:
+        """Return what reads the rows of a file.
 
         Raises:
-          SnapshotDamaged: it is missing, or no history file of this number.
+          SnapshotDamaged: it is missing, or no history file.
           HistoryUnreadable: it cannot be read.
         """
-        name = file_name(number, file.content_id)
+        name = file_name(file)
         if name not in self._readers:
-            path = self._path_of(number, file)
+            path = self._path_of(file)
             self._readers[name] = HistoryReader(path, StoredFile(self._disk, path))
         return self._readers[name]
 
-    def _path_of(self, number: int, file: HistoryFile) -> Path:
-        path = self.directory / file_name(number, file.content_id)
-        if not self.has(number, file):
+    def _path_of(self, file: HistoryFile) -> Path:
+        path = self.directory / file_name(file)
+        with suppress(DiskFailed):
+            if not self.has(file) and path.name in self._names():  # an operator has put it back
+                self._sizes[path.name] = StoredFile(self._disk, path).size()
+        if not self.has(file):
             raise damaged(path, 0, f"a file of {file.size_bytes} bytes")
         return path
 
-    def check(self, number: int, file: HistoryFile) -> Iterator[None]:
+    def check(self, file: HistoryFile) -> Iterator[None]:
         """Read a whole file, in steps, and compare its name. Raises SnapshotDamaged and HistoryUnreadable."""
-        name = file_name(number, file.content_id)
+        name = file_name(file)
         self._checked.discard(name)
-        reader = self.reader(number, file)
+        reader = self.reader(file)
         for found in reader.content_id():
             if found is not None and found != file.content_id:
                 raise damaged(reader.path, 0, f"content {file.content_id.hex()}, not {found.hex()}")
             yield
         self._checked.add(name)
 
-    def is_checked(self, number: int, file: HistoryFile) -> bool:
+    def is_checked(self, file: HistoryFile) -> bool:
         """Whether the whole file was sound since this process began."""
-        return file_name(number, file.content_id) in self._checked
+        return file_name(file) in self._checked
 
     def set_aside(self, path: Path) -> None:
         """Rename a damaged file."""
@@ -135,15 +138,14 @@ class HistoryStore:
             self._disk.rename(path, path.with_name(name + DAMAGED_SUFFIX))
             self._disk.fsync_dir(self.directory)
 
-    def delete_others(self, listed: Collection[tuple[int, HistoryFile]]) -> None:
-        """Delete the files that are not listed, with their ids, and damaged ones. New ones stay until they were listed once: the snapshot that needs
+    def delete_others(self, listed: Collection[HistoryFile]) -> None:
+        """Delete the files that are not listed, and damaged ones. New ones stay until they were listed once: the snapshot that needs
         them may still be written."""
         if not self._sizes:
             return
-        kept = {file_name(number, file.content_id) for number, file in listed}
+        kept = {file_name(file) for file in listed}
         self._unlisted -= kept
         kept |= self._unlisted
-        kept |= {ids_name(name) for name in kept}
         others = [name for name in self._disk.listdir(self.directory) if name not in kept and _is_ours(name)]
         for name in others:
             self._forget(name)
@@ -152,22 +154,32 @@ class HistoryStore:
         if others:
             self._disk.fsync_dir(self.directory)
 
-    def open_ids(self, number: int, file: HistoryFile) -> "StoredFile | None":
-        """Return the ids of a file; None: there are none."""
-        name = ids_name(file_name(number, file.content_id))
-        there = name in self._disk.listdir(self.directory)
-        return StoredFile(self._disk, self.directory / name) if there else None
+    def segment_names(self) -> list[str]:
+        """List the segments of the id index."""
+        return [name for name in self._names() if name.endswith(IDS_SUFFIX)]
 
-    def write_ids(self, number: int, file: HistoryFile, data: bytes) -> None:
-        name = ids_name(file_name(number, file.content_id))
+    def _names(self) -> list[str]:
+        is_there = self.directory.name in self._disk.listdir(self.directory.parent)
+        return self._disk.listdir(self.directory) if is_there else []
+
+    def open_segment(self, name: str) -> DiskFile:
+        return self._disk.open(self.directory / name)
+
+    def copy_segment(self, name: str, source: Readable) -> None:
+        """Copy a segment of another directory. A start checks it."""
         draft = self.create(name)
         try:
-            for begin in range(0, len(data), 1 << 18):
-                draft.append(data[begin : begin + (1 << 18)])
+            while data := source.pread(SYNC_BYTES, draft.size):
+                draft.append(data)
             draft.publish(name)
-        except DiskFailed:
+        finally:
             draft.abandon()
-            raise
+
+    def delete_segments(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._disk.unlink(self.directory / name)
+        if names:
+            self._disk.fsync_dir(self.directory)
 
     def _forget(self, name: str) -> None:
         self._readers.pop(name, None)
@@ -177,10 +189,9 @@ class HistoryStore:
 class HistoryCopy:
     """A history file that comes from elsewhere, in parts. Every method raises DiskFailed, DiskFull; then only `abandon` may follow."""
 
-    def __init__(self, store: HistoryStore, number: int, file: HistoryFile) -> None:
+    def __init__(self, store: HistoryStore, file: HistoryFile) -> None:
         self._store = store
-        self._number = number
-        self._content_id = file.content_id
+        self._file = file
         self._draft = store.create("copying")
         self._hash = content_hash()
 
@@ -194,9 +205,10 @@ class HistoryCopy:
 
     def finish(self) -> None:
         """Give it its name. Raises SnapshotDamaged: it is another file."""
-        if self._hash.digest() != self._content_id:
-            raise damaged(self._draft.path, 0, f"content {self._content_id.hex()}, not {self._hash.hexdigest()}")
-        self._store.add(self._draft, self._number, self._content_id)
+        content_id = self._file.content_id
+        if self._hash.digest() != content_id:
+            raise damaged(self._draft.path, 0, f"content {content_id.hex()}, not {self._hash.hexdigest()}")
+        self._store.add(self._draft, self._file)
 
     def abandon(self) -> None:
         """Remove it, unless it has its name."""
@@ -223,12 +235,5 @@ class StoredFile:
             return file.size()
 
 
-def ids_name(name: str) -> str:
-    return name.removesuffix(HISTORY_SUFFIX) + IDS_SUFFIX
-
-
 def _is_ours(name: str) -> bool:
-    base = name.removesuffix(DAMAGED_SUFFIX)
-    return parse_name(base) is not None or (
-        base.endswith(IDS_SUFFIX) and parse_name(base.removesuffix(IDS_SUFFIX) + HISTORY_SUFFIX) is not None
-    )
+    return content_id_in(name.removesuffix(DAMAGED_SUFFIX)) is not None

@@ -66,6 +66,11 @@ class PendingFile:
             self._unsynced_bytes = 0
         self._sound = True
 
+    def append_in_pieces(self, data: bytes) -> None:
+        """The same for any amount, so that no sync takes long."""
+        for begin in range(0, len(data), SYNC_BYTES):
+            self.append(data[begin : begin + SYNC_BYTES])
+
     def publish(self, name: str) -> None:
         """Make it durable, and then a file of that name in the same directory, durably."""
         self._begin_step()

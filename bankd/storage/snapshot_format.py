@@ -5,8 +5,8 @@ is compressed by itself, so that reading and writing hold one of them in memory.
 
     header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns
              · u64 bytes of commands in the log · 16 bytes state digest · since version 6: the history files, each with its
-             content id (16 bytes) and u64 size, after u32 how many · configuration, as the body of its log entry
-             · u32 CRC32C of all that
+             content id (16 bytes) and u64 size, after u32 how many · since version 7: the same for those of requests
+             · configuration, as the body of its log entry · u32 CRC32C of all that
     chunk    u32 stored bytes · u32 CRC32C of that number and the stored bytes · one zstd frame that names its size
     footer   magic · u64 chunks · u64 content bytes, before compression · u64 bytes of the file
              · 16 bytes content id · u32 CRC32C of all that
@@ -21,9 +21,9 @@ content id: the transfer then starts again, and nothing is mixed.
 
 A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format is the
 cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it knows. Format 3
-added the memos of transfers, format 4 nothing, format 5 their references and reversals, and format 6 history files.
+added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6 history files, and format 7 those of requests.
 
-The oldest transfers are in history files (history_format.py), which the snapshot lists. Nodes and backups know a snapshot with its history files
+The oldest transfers and requests are in history files (history_format.py), which the snapshot lists. Nodes and backups know a snapshot with its history files
 as one *stream*: the snapshot's file, then each history file, in order. Its size is that of all, its content id that of the snapshot's
 file, which names the others by their hashes.
 
@@ -43,8 +43,8 @@ import attrs
 import zstandard
 from fastcrc.crc32 import iscsi as crc32c
 
-from bankd.core.ledger.filed import HistoryFile
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, HISTORY_SINCE
+from bankd.core.ledger.filed import HistoryFile, RowKind, of_kind
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, FILED_REQUESTS_SINCE, HISTORY_SINCE
 from bankd.errors import DataDirForeign, NodeError
 from bankd.storage.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, STATE_SUFFIX
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
@@ -65,12 +65,12 @@ _FOOTER: Final = struct.Struct(f"<8sQQQ{CONTENT_ID_BYTES}s")
 _CRC: Final = struct.Struct("<I")
 _LENGTH: Final = struct.Struct("<I")
 _HISTORY_FILE: Final = struct.Struct(f"<{CONTENT_ID_BYTES}sQ")
-HISTORY_FILES_MAX: Final = 1 << 14  # row numbers have 32 bits
+HISTORY_FILES_MAX: Final = 1 << 14  # of each kind; row numbers have 32 bits
 _CHUNK: Final = struct.Struct("<II")
 
 _HEADER_BYTES_MIN: Final = _HEADER.size + _CRC.size
 HEADER_BYTES_MAX: Final = (
-    _HEADER_BYTES_MIN + _LENGTH.size + HISTORY_FILES_MAX * _HISTORY_FILE.size + CONFIGURATION_BYTES_MAX
+    _HEADER_BYTES_MIN + len(RowKind) * (_LENGTH.size + HISTORY_FILES_MAX * _HISTORY_FILE.size) + CONFIGURATION_BYTES_MAX
 )
 FOOTER_BYTES: Final = _FOOTER.size + _CRC.size
 CHUNK_HEADER_BYTES: Final = _CHUNK.size
@@ -104,7 +104,7 @@ class SnapshotHeader:
     digest: bytes
     configuration: bytes  # the newest one at `index`, as the body of its entry; opaque here
     cluster_version: int = CLUSTER_VERSION_FIRST
-    files: tuple[HistoryFile, ...] = ()  # with the oldest transfers
+    files: tuple[HistoryFile, ...] = ()  # with the oldest transfers, then those with the oldest requests
 
     @property
     def history_bytes(self) -> int:
@@ -148,26 +148,40 @@ def encode_header(header: SnapshotHeader) -> bytes:
     return _with_crc(fixed + rest)
 
 
+def filed_kinds(cluster_version: int) -> list[RowKind]:
+    """Return which rows go to history files in a cluster of this version."""
+    since = {RowKind.TRANSFERS: HISTORY_SINCE, RowKind.REQUESTS: FILED_REQUESTS_SINCE}
+    return [kind for kind in RowKind if cluster_version >= since[kind]]
+
+
 def _encode_files(header: SnapshotHeader) -> bytes:
-    if header.cluster_version < HISTORY_SINCE:
-        assert not header.files, f"history files in a snapshot of version {header.cluster_version}"
-        return b""
-    assert len(header.files) <= HISTORY_FILES_MAX, f"{len(header.files)} history files"
-    files = [_HISTORY_FILE.pack(file.content_id, file.size_bytes) for file in header.files]
-    return _LENGTH.pack(len(files)) + b"".join(files)
+    encoded, listed = b"", list[HistoryFile]()
+    for kind in filed_kinds(header.cluster_version):
+        files = of_kind(header.files, kind)
+        assert len(files) <= HISTORY_FILES_MAX, f"{len(files)} history files"
+        encoded += _LENGTH.pack(len(files)) + b"".join(
+            [_HISTORY_FILE.pack(one.content_id, one.size_bytes) for one in files]
+        )
+        listed += files
+    assert tuple(listed) == header.files, (
+        f"history files that a snapshot of version {header.cluster_version} cannot list"
+    )
+    return encoded
 
 
 def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], bytes] | None:
     """Return the history files that are listed after the fixed part of a header, and what follows them. None: they do not fit."""
-    if version <= HISTORY_SINCE:
-        return (), data
-    if len(data) < _LENGTH.size:
-        return None
-    (count,) = _LENGTH.unpack_from(data)
-    end = _LENGTH.size + count * _HISTORY_FILE.size
-    if end > len(data):
-        return None
-    return tuple([HistoryFile(*found) for found in _HISTORY_FILE.iter_unpack(data[_LENGTH.size : end])]), data[end:]
+    files = list[HistoryFile]()
+    for kind in filed_kinds(version - 1):
+        if len(data) < _LENGTH.size:
+            return None
+        end = _LENGTH.size + _LENGTH.unpack_from(data)[0] * _HISTORY_FILE.size
+        if end > len(data):
+            return None
+        listed = enumerate(_HISTORY_FILE.iter_unpack(data[_LENGTH.size : end]))
+        files += [HistoryFile(content_id, size, number, kind) for number, (content_id, size) in listed]
+        data = data[end:]
+    return tuple(files), data
 
 
 def own_bytes(data: bytes, stream_bytes: int) -> int | None:

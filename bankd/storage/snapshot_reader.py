@@ -40,7 +40,7 @@ from bankd.types import ClusterId
 
 _STORED_BYTES_MAX: Final = stored_bytes_max(CHUNK_BYTES_MAX)
 
-OpenHistory = Callable[[int, HistoryFile], DiskFile]  # the file of this number; raises SnapshotDamaged
+OpenHistory = Callable[[HistoryFile], DiskFile]  # raises SnapshotDamaged
 
 
 class FilePart:
@@ -157,7 +157,7 @@ class SnapshotReader:
             raise damaged(self.path, offset, f"to be readable ({error})") from error
 
     def history_at(self, offset: int) -> int | None:
-        """Return the number of the history file that has this byte of the stream; None: it is the snapshot's own, or behind the end."""
+        """Return the place in the header of the history file that has this byte of the stream; None: it is the snapshot's own, or behind the end."""
         begins = self._history_begins
         return bisect_right(begins, offset) - 1 if begins[0] <= offset < begins[-1] else None
 
@@ -166,17 +166,17 @@ class SnapshotReader:
         """Where each history file begins in the stream, and where the last one ends."""
         return list(accumulate((file.size_bytes for file in self.header.files), initial=self._size))
 
-    def open_history(self, number: int) -> DiskFile:
-        """Open a history file. Raises SnapshotDamaged: there is none."""
-        file = self.header.files[number]
+    def open_history(self, file: HistoryFile) -> DiskFile:
+        """Open a history file that the header lists. Raises SnapshotDamaged: there is none."""
         if self.is_stream:
-            part = FilePart(self._file, self._history_begins[number], file.size_bytes)
+            begin = self._history_begins[self.header.files.index(file)]
+            part = FilePart(self._file, begin, file.size_bytes)
             if part.size() != file.size_bytes:
-                raise damaged(self.path, self._history_begins[number], f"{file.size_bytes} bytes of history")
+                raise damaged(self.path, begin, f"{file.size_bytes} bytes of history")
             return part
         if self._open_history is None:
             raise damaged(self.path, self._size, f"{len(self.header.files)} history files after it")
-        return self._open_history(number, file)
+        return self._open_history(file)
 
     def close(self) -> None:
         self._file.close()

@@ -10,7 +10,7 @@ Rules:
 - An older snapshot is deleted only after the newer one is durable. A crash between the two leaves one too many,
   which goes with the next seal. Deletions are made durable too, or crashes could let files gather.
 - One writer and one receiver at a time, each with its own temporary file.
-- History files are deleted after the last snapshot that lists them. A snapshot counts without them: a start needs only their ids (snapshot/history.py).
+- History files are deleted after the last snapshot that lists them. A snapshot counts without them: a start needs only their ids (snapshot/indexing.py).
 - Programs that know no history files would take the log for damaged. So META says before the first such snapshot that they must not start here.
 
 Limits: a sealed snapshot is not read again before it is needed.
@@ -278,7 +278,7 @@ class SnapshotStore:
         listed = [stored.files for stored in self._snapshots]
         if self._receiving is not None and self._receiving.is_open:
             listed.append(self._receiving.files)
-        self.history.delete_others({file for files in listed for file in enumerate(files)})
+        self.history.delete_others({file for files in listed for file in files})
 
 
 def _place(snapshot: SnapshotRef) -> tuple[LogIndex, Term]:

@@ -182,7 +182,7 @@ class IncomingHistory:
     def __init__(self, store: HistoryStore) -> None:
         self.files: tuple[HistoryFile, ...] = ()
         self._store = store
-        self._number = 0  # of the file in progress
+        self._number = 0  # the place of the file in progress
         self._complete_bytes = 0
         self._draft: PendingFile | None = None
         self._hash = content_hash()
@@ -207,13 +207,13 @@ class IncomingHistory:
             return
         if self._hash.digest() != file.content_id:
             raise damaged(self._draft.path, 0, f"content {file.content_id.hex()}, not {self._hash.hexdigest()}")
-        self._store.add(self._draft, self._number, file.content_id)
+        self._store.add(self._draft, file)
         self._draft = None
         self._end_file()
         self._skip()
 
     def _skip(self) -> None:
-        while self._number < len(self.files) and self._store.has(self._number, self.files[self._number]):
+        while self._number < len(self.files) and self._store.has(self.files[self._number]):
             self._end_file()
 
     def _end_file(self) -> None:

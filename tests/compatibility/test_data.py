@@ -44,9 +44,9 @@ def stored(request):
     return Stored(files, json.loads(request.param.read_text()))
 
 
-def open_stored(stored, scenario):
+def open_stored(stored, scenario, **settings):
     """Run a scenario with nodes that have these files and are not started."""
-    world = World(Settings())
+    world = World(Settings(**settings))
     for node_id, host in world.hosts.items():
         host.reads = NEW
         host.disk.restore({path: content for path, content in stored.files.items() if path.parts[1] == node_id})
@@ -151,6 +151,8 @@ def test_node_that_was_down_gets_a_snapshot_that_was_stored_by_another(stored):
 
 
 def test_raise_of_the_cluster_version_changes_nothing_that_is_stored(stored):
+    """Not even when its transfers and requests have moved to history files."""
+
     async def scenario(world):
         await world.start()
         async with world.client() as client:
@@ -158,9 +160,26 @@ def test_raise_of_the_cluster_version_changes_nothing_that_is_stored(stored):
             assert raised.version == NEW
             await has_everything(client.bank, stored)
             for node_id in NODES:  # the log has entries of both versions now
+                await client.bank.cluster.snapshot(endpoint=address_of(node_id))
+                filed = world.node(node_id).replica.ledger.filed
+                assert filed.rows >= 128
+                assert filed.requests == 8
+            for node_id in NODES:
                 await world.crash(node_id)
             await world.start()
             await has_everything(client.bank, stored)
             await have_equal_states(client.bank)
 
-    open_stored(stored, scenario)
+    open_stored(stored, scenario, history_file_rows=64)
+
+
+@pytest.mark.parametrize(("version", "files"), [(5, 7), (6, 12)])
+def test_backup_with_history_files_is_sound(version, files, capsys):
+    """The sets have too few transfers for one. These have files of 8 transfers, and the bank of tests/snapshot/test_streams.py."""
+    assert main(["verify", str(DATA.with_name("backups") / f"version-{version}.snap"), "-o", "json"]) == Exit.OK
+    found = json.loads(capsys.readouterr().out)
+    assert (found["history_files"], found["transfers"], found["digest"]) == (
+        str(files),
+        "60",
+        "a4aca74348e361dcf5741b0b38affd04",
+    )

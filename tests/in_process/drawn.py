@@ -109,6 +109,7 @@ def settings_of(seed):
         ),
         clock_rates={name: 1 + stream.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX) / 1e6 for name in names if drifts},
         snapshot_every=stream.pick((NEVER, 40, 5)),
+        history_file_rows=stream.pick((64, 512)),
     )
 
 

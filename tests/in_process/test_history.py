@@ -1,11 +1,13 @@
 """The oldest transfers leave the memory for files, and callers get the same answers."""
 
 import pytest
+import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
-from bankd.errors import DiskFailed
+from bankd.errors import BankError, DiskFailed, IdConflict
 from bankd.node import history_repair, tasks
 from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.snapshot import manager
 from bankd.types import NodeId
 from tests.in_process.client import open_two
 from tests.in_process.test_upgrades import install
@@ -76,6 +78,50 @@ async def test_transfers_in_files_are_found_and_never_made_twice(cluster, client
     await require_whole_history(client, 30)
 
 
+async def test_requests_to_open_an_account_leave_the_memory_and_keep_their_answers(cluster, faults, client):  # K8
+    bank = client.bank
+    await open_two(client)
+    await client.open("c", 5)
+    opened_at = (await bank.get_account("c")).created_index
+    request_id = cluster.history.records[-1].operation.request_id
+    await pay(client, 20)
+    await wait_filed(cluster, FILE_ROWS)
+    await faults.kill(*cluster.node_ids)
+    await cluster.start()
+    assert [node.replica.ledger.freeze().first_request for node in cluster.running()] == [3, 3, 3]
+    assert (await bank.create_account("c", initial_balance=5, request_id=request_id)).index == opened_at
+    with pytest.raises(IdConflict):
+        await bank.create_account("c", initial_balance=6, request_id=request_id)
+
+
+async def test_a_damaged_id_index_is_made_again_while_an_entry_waits_for_it(cluster, client):  # K3
+    await open_two(client)
+    await pay(client, 40)
+    await wait_filed(cluster, 4 * FILE_ROWS)
+    nodes = cluster.running()
+    for name in cluster.node_ids:
+        cluster.hosts[name].disk._names[files_of(cluster, name, ".ids")[0]].flip(100)
+        cluster.hosts[name].disk.unlink(files_of(cluster, name, ".ids")[1])
+    await cluster.wait_leader()
+    assert (await client.bank.try_transfer("a", "b", 1, tx_id="t0", timeout_s=10.0)).repeated
+    assert [*cluster.running()] == [*nodes], "none started again"
+
+
+@pytest.mark.world(snapshot_every=1000, history_file_rows=FILE_ROWS)
+async def test_writes_are_refused_while_the_next_history_file_does_not_fit(cluster, client, monkeypatch):  # K13
+    monkeypatch.setattr(manager, "ROW_BYTES", 2**50)
+    await open_two(client)
+    await pay(client, FILE_ROWS - 1)
+    await trio.sleep(3)
+    await pay(client, 1, first=FILE_ROWS)
+    await trio.sleep(3)
+    with pytest.raises(BankError, match="less disk space"):
+        await client.bank.transfer("a", "b", 1, timeout_s=2.0)
+    monkeypatch.undo()
+    await trio.sleep(3)
+    await pay(client, 1, first=FILE_ROWS + 1)
+
+
 async def test_restarted_nodes_know_what_is_in_files(cluster, faults, client):
     await open_two(client)
     await pay(client, 30)
@@ -140,7 +186,8 @@ async def test_a_history_file_that_the_leader_cannot_send_comes_from_another_nod
     damaged = files_of(cluster, leader)[1]
     cluster.hosts[leader].disk._names[damaged].flip(800)
     lost = files_of(cluster, away)[1]
-    cluster.hosts[away].disk.unlink(lost.with_suffix(".ids"))
+    for segment in files_of(cluster, away, ".ids"):
+        cluster.hosts[away].disk.unlink(segment)
     await start_without(cluster, faults, away, lost, has_log=False)
     assert lost in files_of(cluster, away)
     assert cluster.node(leader).refill is None

@@ -27,6 +27,16 @@ def leave(host, resource, share):
         host.memory = Memory(used_bytes=2**30, left_bytes=int(share * 2**29))
 
 
+def test_history_file_that_is_due_and_does_not_fit_makes_a_node_short():  # K13
+    supplies = Supplies(1000)
+    assert not supplies.update_disk(5000, history_bytes=500)
+    assert supplies.update_disk(5000, history_bytes=4600)
+    assert supplies.short_of == "disk"
+    assert "less than what its next history file needs" in supplies.disk.text
+    assert supplies.update_disk(5000)
+    assert supplies.short_of == ""
+
+
 def test_shortage_is_announced_and_does_not_end_before_there_is_some_more():
     supply = Supply("disk", "left on its disk", "storage.min_free", "half of it", low=2, used_up=0.5)
     steps = [(200, ""), (150, "low"), (99, "short"), (49, "used up"), (51, "used up"), (60, "short"), (101, "short")]

@@ -7,6 +7,7 @@ from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState
 from bankd.core.versions import HISTORY_SINCE
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.snapshot.history import extend_history
+from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
 from bankd.storage.disk import OsDisk
 from bankd.storage.history_store import HistoryStore
@@ -14,7 +15,6 @@ from bankd.storage.records import Base
 from bankd.storage.snapshot_format import SnapshotHeader, file_name
 from bankd.storage.snapshot_store import SnapshotStore
 from bankd.storage.wal import Wal
-from bankd.types import no_report
 from bankd.wire.entries import decode_batch, encode_batch_head, encode_configuration, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.snapshot_rows import encode_block
@@ -144,9 +144,10 @@ def take_snapshot(path, history, index, file_rows=0):
     header, state = header_of(entries, ledger), ledger.freeze()
     if not file_rows:
         return save(path, header, list(state.blocks()))
-    filed = run_blocking(extend_history(HistoryStore(OsDisk(), path / "hist"), state, file_rows, no_report))
+    store = HistoryStore(OsDisk(), path / "hist")
+    filed = run_blocking(extend_history(store, Indexer(store), state, file_rows, version=HISTORY_SINCE))
     header = attrs.evolve(header, cluster_version=HISTORY_SINCE, files=filed.files)
-    return save(path, header, list(state.blocks(filed.rows)))
+    return save(path, header, list(state.blocks(filed)))
 
 
 def long_history():

@@ -1,17 +1,15 @@
 """A ledger whose oldest transfers are in real history files answers as one that has them all in memory."""
 
-from random import Random
-
 import attrs
 import pytest
 
-from bankd.core.ledger.filed import RowsWanted
+from bankd.core.ledger.filed import RowsRead
 from bankd.snapshot import history_reads
-from bankd.snapshot.history import extend_history, open_history
+from bankd.snapshot.history import extend_history
 from bankd.snapshot.history_reads import HistoryFiles, read_history
+from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
 from bankd.storage.history_store import HistoryStore
-from bankd.types import no_report
 from tests.core.ledger.bank import Bank, create, said
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, compare, small  # noqa: F401
@@ -26,25 +24,25 @@ class StoredFiles:
     file_rows: int = 8
     disk: object = attrs.field(factory=new_disk)
     store: HistoryStore = attrs.field(default=attrs.Factory(lambda own: HistoryStore(own.disk, HIST), takes_self=True))
+    indexer: Indexer = attrs.field(default=attrs.Factory(lambda own: Indexer(own.store), takes_self=True))
     written: object = None
     read: int = 0
     rows_wanted: int = 0
 
     def take(self, state):
-        self.written = run_blocking(extend_history(self.store, state, self.file_rows, no_report))
+        self.written = run_blocking(extend_history(self.store, self.indexer, state, self.file_rows))
+        run_blocking(self.indexer.tidy(self.written.files if self.written else ()))
         return self.written
 
-    def filed(self, files):
-        """What a start finds, with all ids read again."""
-        if not files:
-            return None
-        assert len(self.written.files) == files
-        return run_blocking(open_history(HistoryStore(self.disk, HIST), self.written.files))
+    def filed(self, *_):
+        """What a start finds."""
+        return self.written and run_blocking(Indexer(HistoryStore(self.disk, HIST)).add(self.written.files))
 
     def answer(self, wanted):
         self.read += 1
-        self.rows_wanted += len(wanted.rows) if isinstance(wanted, RowsWanted) else 0
-        return run_blocking(read_history(HistoryFiles(self.store, self.written.files), wanted))
+        read = run_blocking(read_history(HistoryFiles(self.store, self.written.files), wanted))
+        self.rows_wanted += len(read.transfers) if isinstance(read, RowsRead) else 0
+        return read
 
 
 @pytest.fixture(autouse=True)
@@ -77,8 +75,8 @@ def test_a_batch_wants_two_old_transfers_for_each_of_its_rows_at_most():
     for rows, wanted, answer in (
         (back("too much", 2), size, "invalid reversal: 1"),
         (back(1), 2 * size, "ok"),
-        (back("last"), 0, "ok"),  # the originals were just read
-        (back("one too many"), 0, "invalid reversal: 0"),
+        (back("last"), size, "ok"),
+        (back("one too many"), size, "invalid reversal: 0"),
     ):
         files.rows_wanted = 0
         assert set(said(bank.submit(*rows))) == {answer}
@@ -108,22 +106,3 @@ def test_reversals_in_files_of_a_snapshot_that_was_given_up_count_once():  # K20
     assert bank.ledger.filed.rows == 3 * files.file_rows
     assert said(bank.transfer("again too much", "b", "a", 3, reverses="pay")) == ["invalid reversal: 2"]
     assert said(bank.transfer("rest", "b", "a", 2, reverses="pay")) == ["ok"]
-
-
-def test_ids_that_are_missing_or_damaged_are_made_again():
-    disk = new_disk()
-    files = StoredFiles(disk=disk)
-    bank, traffic = Bank(FiledLedger(files=files)), Traffic(Random(5))
-    bank.apply(*[create(account, 200) for account in ACCOUNTS])
-    for _ in range(9):
-        bank.apply(*traffic.commands())
-    bank.ledger.file()
-    names = [name for name in disk.listdir(HIST) if name.endswith(".ids")]
-    first, second = HIST / names[0], HIST / names[1]
-    written = disk.copy()
-    disk.unlink(first)
-    disk.restore(disk.copy() | {second: written[second][:-1] + b"x"})
-    filed = run_blocking(open_history(HistoryStore(disk, HIST), files.written.files))
-    assert disk.copy() == written
-    for tx_id, *_ in traffic.sent:
-        assert list(filed.ids.rows_of([tx_id])) == list(files.written.ids.rows_of([tx_id]))

@@ -6,13 +6,12 @@ import pytest
 
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.versions import HISTORY_SINCE
-from bankd.snapshot.history import restore_newest
 from bankd.snapshot.jobs import run_blocking
 from bankd.snapshot.manager import SnapshotManager
 from bankd.storage.snapshot_store import SnapshotStore
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic
-from tests.snapshot.test_streams import FILE_ROWS, MEMBERS
+from tests.snapshot.test_streams import FILE_ROWS, MEMBERS, newest
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
 from tests.storage.test_snapshot_files import CLUSTER, SNAP
@@ -25,6 +24,8 @@ def take(disk, ledger, version):
     due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), version)
     manager.handle_effects(Effects(snapshot_due=due))
     run_blocking(manager.taking.next_work())
+    if (tidy := manager.history.tidying.next_work()) is not None:
+        run_blocking(tidy)
     return posted[-1]
 
 
@@ -51,7 +52,7 @@ def test_move_of_old_transfers_survives_a_crash_at_any_point():  # D12
         for seed in (1,):
             disk = stopped(seed)
             disk.lose_power()
-            restored = restore_newest(SnapshotStore.open(disk, SNAP, CLUSTER))
+            restored = newest(SnapshotStore.open(disk, SNAP, CLUSTER))
             ledger = restored.state.ledger
             found.add(ledger.digest)
             assert ledger.transfer_count >= before.head.transfers

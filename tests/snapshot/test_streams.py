@@ -10,26 +10,26 @@ import pytest
 
 from bankd.config.load import load_config
 from bankd.core.ledger.filed import RowsWanted
-from bankd.core.ledger.queries import ChangePosition, ListChanges, ListTransfers
+from bankd.core.ledger.queries import ChangePosition, GetTransfer, ListChanges, ListTransfers
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkRead, ChunkWritten, HistoryRead, SnapshotReceived, SnapshotSealed
-from bankd.core.versions import HISTORY_SINCE
-from bankd.errors import DataDirForeign, DiskFailed
+from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
+from bankd.errors import DataDirForeign, DiskFailed, Exit
 from bankd.offline.force_new_cluster import check_survivor, create_cluster
-from bankd.offline.history_check import find_repeated_id
+from bankd.offline.inspect import run_snapshots
 from bankd.offline.restore import restore
 from bankd.offline.verify import verify
 from bankd.snapshot import files, history_reads
 from bankd.snapshot.backup_folder import BackupFolder
-from bankd.snapshot.history import open_history, restore_newest
+from bankd.snapshot.history import restore_newest
 from bankd.snapshot.history_reads import HistoryFiles, read_history
-from bankd.snapshot.jobs import next_step, run_blocking
-from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
+from bankd.snapshot.indexing import Indexer
+from bankd.snapshot.jobs import SnapshotEvent, next_step, run_blocking
+from bankd.snapshot.manager import SnapshotManager
 from bankd.storage.disk import OsDisk
 from bankd.storage.history_reader import HistoryUnreadable
-from bankd.storage.history_store import HistoryStore
 from bankd.storage.snapshot_store import SnapshotStore
 from bankd.wire.entries import encode_configuration
 from tests.core.ledger.bank import Bank, create
@@ -38,7 +38,7 @@ from tests.storage.histories import open_data_dir
 from tests.storage.test_snapshot_files import CLUSTER
 
 FILE_ROWS = 8
-MEMBERS = encode_configuration(Configuration(frozenset({"n1"}), version=HISTORY_SINCE), {"n1": "127.0.0.1:7401"})
+MEMBERS = encode_configuration(Configuration(frozenset({"n1"}), version=NEWEST), {"n1": "127.0.0.1:7401"})
 
 
 @attrs.define(eq=False)
@@ -64,12 +64,12 @@ class Node:
 
     def check_history(self):
         """Read the next file, and those that were unusable."""
-        self.manager.check_history()
-        run_blocking(self.manager.checking.next_work())
+        self.manager.history.check_later()
+        run_blocking(self.manager.history.checking.next_work())
 
     def take(self, ledger):
         """Take a snapshot, and let the ledger forget what is in files."""
-        due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), HISTORY_SINCE)
+        due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), NEWEST)
         self.manager.handle_effects(Effects(snapshot_due=due))
         run_blocking(self.manager.taking.next_work())
         sealed = self.posted.pop()
@@ -130,10 +130,19 @@ def bank(traffic):
 
 def bank_after(traffic):
     bank = Bank()
-    bank.apply(*[create(account, 200) for account in ACCOUNTS])
+    bank.apply(*[create(account, 200, f"open {account}") for account in ACCOUNTS])
     for _ in range(12):
         bank.apply(*traffic.commands())
     return bank
+
+
+def newest(store):
+    return restore_newest(store, Indexer(store.history))
+
+
+def delete_index(directory):
+    for segment in directory.glob("hist/*.ids"):
+        segment.unlink()
 
 
 def names(directory):
@@ -163,7 +172,7 @@ def test_follower_takes_no_damaged_history_file_for_one_that_it_need_not_receive
     rows = next((tmp_path / "n2" / "hist").glob("*.rows"))
     sound = rows.read_bytes()
     rows.write_bytes(sound[:-60] + bytes(60))
-    rows.with_suffix(".ids").unlink()  # with them, it would begin without the file, and fetch that later
+    delete_index(tmp_path / "n2")  # with it, it would begin without the file, and fetch that later
     bank.apply(*traffic.commands())
     leader.take(bank.ledger)
     restarted = Node(tmp_path / "n2")
@@ -185,7 +194,7 @@ def test_older_snapshot_of_the_leader_takes_no_history_file_from_a_later_state(t
     follower.store.mark_damaged(follower.store.snapshots[0], "found so")
     leader.send(follower)
     assert names(tmp_path / "n2" / "hist") == files
-    assert len(follower.manager._files) == len(files)
+    assert len(follower.manager.history._files) == len(files)
 
 
 def test_a_damaged_history_file_is_named_and_nothing_else_is_given_up(tmp_path, bank):
@@ -194,9 +203,9 @@ def test_a_damaged_history_file_is_named_and_nothing_else_is_given_up(tmp_path, 
     damaged = min((tmp_path / "n1" / "hist").glob("*.rows"))
     sound = damaged.read_bytes()
     damaged.write_bytes(sound[:60] + bytes([sound[60] ^ 1]) + sound[61:])
-    wanted = RowsWanted((0,))
+    wanted = bank.ledger.read(GetTransfer("t1"))
     node.manager.handle_effects(Effects(wanted=(wanted,)))
-    run_blocking(node.manager.reading_rows.next_work())
+    run_blocking(node.manager.history.reading_rows.next_work())
     begin = snapshot.size_bytes - sum(file.size_bytes for file in node.store.newest_files)
     for _ in range(2):
         node.manager.handle_effects(Effects(chunks_wanted=(ChunkWanted("n2", snapshot, begin),)))
@@ -205,10 +214,10 @@ def test_a_damaged_history_file_is_named_and_nothing_else_is_given_up(tmp_path, 
     assert node.posted == [HistoryRead(wanted, None), unread, unread]
     assert node.logged == [SnapshotEvent.HISTORY_DAMAGED], "once"
     assert node.store.snapshots == (snapshot,), "another one would list the same file"
-    assert list(node.manager.unusable) == [damaged.name]
+    assert list(node.manager.history.unusable) == [damaged.name]
     damaged.write_bytes(sound)
     node.check_history()
-    assert node.manager.unusable == {}
+    assert node.manager.history.unusable == {}
 
 
 def test_a_history_file_that_cannot_be_read_for_a_moment_counts_again_when_it_can(tmp_path, bank, monkeypatch):
@@ -221,34 +230,17 @@ def test_a_history_file_that_cannot_be_read_for_a_moment_counts_again_when_it_ca
     with monkeypatch.context() as patch:
         patch.setattr(OsDisk, "open", refuse)
         node.check_history()
-    assert node.logged == [SnapshotEvent.HISTORY_UNREADABLE]
-    assert len(node.manager.unusable) == 1
+    assert node.logged == [SnapshotEvent.HISTORY_UNREADABLE, SnapshotEvent.INDEX_DAMAGED]
+    assert len(node.manager.history.unusable) == 1
     node.check_history()
-    assert node.manager.unusable == {}
-
-
-def test_ids_that_the_disk_cannot_read_are_made_again(tmp_path, bank, monkeypatch):
-    """They can be, so they must not keep a node from its start."""
-    node, open_file = Node(tmp_path / "n1"), OsDisk.open
-    node.take(bank.ledger)
-
-    def open_others(self, path):
-        if path.suffix == ".ids":
-            raise DiskFailed(f"{path}: open failed: Input/output error")
-        return open_file(self, path)
-
-    monkeypatch.setattr(OsDisk, "open", open_others)
-    store = HistoryStore(OsDisk(), tmp_path / "n1" / "hist")
-    filed = run_blocking(open_history(store, node.store.newest_files))
-    first = store.reader(0, filed.files[0]).block(0).transfer(0).record.tx_id
-    assert 0 in filed.ids.rows_of([first])
+    assert node.manager.history.unusable == {}
 
 
 def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earlier(tmp_path, bank):
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)
     pages = [bank.ledger.read(ListTransfers("a", limit=limit)) for limit in (1, 2, 3)]
-    node.manager.handle_effects(Effects(wanted=(*pages, RowsWanted((0,)))))
+    node.manager.handle_effects(Effects(wanted=(*pages, bank.ledger.read(GetTransfer("t1")))))
     works = [work for queue in node.manager.job_queues if (work := queue.next_work()) is not None]
     while not node.posted:
         for work in works:
@@ -364,19 +356,24 @@ def config_of(directory):
     return load_config(str(directory / "n1.toml"), environ={}).config
 
 
-def test_transfer_id_that_occurs_twice_in_history_files_is_found(tmp_path, bank):
-    node = Node(tmp_path / "n1")
-    node.take(bank.ledger)
-    found = HistoryFiles(node.store.history, node.store.newest_files)
-    assert find_repeated_id(bank.ledger, found) is None
-
-    class Equal:
-        """Files whose transfers all have one id."""
-
-        def transfer(self, row):
-            return found.transfer(0)
-
-    assert "expected each transfer id once" in find_repeated_id(bank.ledger, Equal()).message
+@pytest.mark.parametrize(("kind", "again", "words"), [
+    ("transfer", 12, "expected each transfer id once, not twice in rows [1, 12]"),
+    ("transfer", 16, "expected a new id for each transfer, not again that of row 1"),
+    ("request", 12, "expected each request id once, not twice in rows [1, 12]"),
+])  # fmt: skip
+def test_id_that_occurs_twice_is_found_in_a_backup(tmp_path, kind, again, words):
+    bank, node = Bank(), Node(tmp_path / "n1")
+    bank.apply(create("a", 100), create("b"))
+    for number in range(17):
+        bank.transfer(f"t{number}", "a", "b", 1)
+        bank.apply(create("a", 1, f"t{number}"))
+    rows = bank.ledger._transfers.index.ids if kind == "transfer" else bank.ledger._openings._ids
+    rows[again] = "t1"
+    due = SnapshotDue(bank.ledger.applied_index, 1, bank.ledger.last_time_ns, 0, MEMBERS, bank.ledger.freeze(), NEWEST)
+    run_blocking(node.manager._take(due))
+    shown = []
+    assert run_snapshots(next((tmp_path / "n1" / "snap").iterdir()), as_table=True, show=shown.append) == Exit.UNHEALTHY
+    assert words in " ".join(shown[0].split())
 
 
 def test_older_programs_are_refused_before_the_first_snapshot_that_lists_history_files(tmp_path, bank, monkeypatch):
@@ -393,14 +390,19 @@ def test_a_start_needs_a_history_file_or_its_ids(tmp_path, bank):
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)
     lost = min((tmp_path / "n1" / "hist").glob("*.rows"))
+    sound = lost.read_bytes()
     lost.unlink()
     with pytest.raises(HistoryUnreadable):
-        list(node.store.history.check(0, node.store.newest_files[0]))
+        list(node.store.history.check(node.store.newest_files[0]))
     again = Node(tmp_path / "n1")
-    assert restore_newest(again.store).state.ledger.digest == bank.ledger.digest
+    assert newest(again.store).state.ledger.digest == bank.ledger.digest
     again.check_history()
-    assert list(again.manager.unusable) == [lost.name]
-    lost.with_suffix(".ids").unlink()
+    assert list(again.manager.history.unusable) == [lost.name]
+    lost.write_bytes(sound)  # from a backup
+    again.check_history()
+    assert again.manager.history.unusable == {}
+    lost.unlink()
+    delete_index(tmp_path / "n1")
     store = SnapshotStore.open(OsDisk(), tmp_path / "n1" / "snap", CLUSTER)
-    assert restore_newest(store) is None
+    assert newest(store) is None
     assert "expected a file of" in store.damaged[0].reason

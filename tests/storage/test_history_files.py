@@ -1,4 +1,4 @@
-"""History files: every transfer reads back as it was recorded, by row, by account and by id. Their bytes never change."""
+"""History files: every transfer reads back as it was recorded, by row and by account. Their bytes never change."""
 
 import random
 from array import array
@@ -10,21 +10,21 @@ import numpy as np
 import pytest
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer, HistoryFile
-from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, TransferRows
+from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowKind
+from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.account_table import AccountColumns, encode_array
 from bankd.storage.history_columns import ColumnReader, encode_ids, encode_numbers, encode_texts
+from bankd.storage.history_format import file_name
 from bankd.storage.history_reader import HistoryReader, HistoryUnreadable
 from bankd.storage.history_store import HistoryStore
 from bankd.storage.history_writer import HistoryWriter
-from bankd.storage.id_index import PARTS, BytesFile, Filter, IdIndex, IdsBuilder, IdsFile
+from bankd.storage.id_segment import BytesFile
 from bankd.storage.snapshot_format import SnapshotDamaged
 from bankd.types import TransferStatus
 from tests.storage.crashes import every_interruption, every_power_loss
 from tests.storage.histories import flips, new_disk
 
-FILE = b"its content id"
 HIST = Path("hist")  # on a SimDisk
 
 UUID7 = "01890a5d-ac96-774b-bcce-b302099a8057"
@@ -116,17 +116,18 @@ def uuid_of(draw):
 
 
 def write(store, blocks, number=0, first_row=0, opening=10**6, accounts=9):
-    """Write a history file, and return what a snapshot would list, and the ids."""
+    """Write a history file, and return what a snapshot would list."""
     blocks = list(blocks)
-    writer = HistoryWriter(store, first_row, sum(len(rows.ids) for _, rows in blocks))
-    columns, ids = AccountColumns(), IdsBuilder()
+    writer = HistoryWriter(store, RowKind.TRANSFERS, first_row, sum(len(rows.ids) for _, rows in blocks))
+    columns = AccountColumns()
     try:
         for entries, rows in blocks:
             writer.encode(entries, rows)
             columns.add(rows)
-            ids.add(rows)
         balances = np.full(accounts + 1, opening, np.int64)
-        return writer.seal(number, list(columns.pages(first_row, balances))), ids.encode(FILE)
+        for page in columns.pages(first_row, balances):
+            writer.add_page(page)
+        return writer.seal(number)
     except DiskFailed:
         writer.abandon()
         raise
@@ -135,7 +136,7 @@ def write(store, blocks, number=0, first_row=0, opening=10**6, accounts=9):
 def test_bytes_of_a_history_file_are_those_of_every_version():
     """Its name follows from them, and files outlive programs."""
     disk = new_disk()
-    file, _ = write(HistoryStore(disk, HIST), [eventful()])
+    file = write(HistoryStore(disk, HIST), [eventful()])
     assert (file.size_bytes, file.content_id.hex()) == (859, "8082edbfbb22125b526f394509b8212d")
     assert encode_numbers([300, 301, 556]).hex() == "03000000022c01000000000000000001000001"
     assert encode_texts(["a", "ß"]).hex() == "0200000001010000000000000000010300000061c39f"
@@ -147,8 +148,8 @@ def test_every_field_of_a_transfer_is_read_back():
     disk, first_row = new_disk(), 70
     store = HistoryStore(disk, HIST)
     entries, rows = eventful(first_row)
-    file, _ = write(store, [(entries, rows)], first_row=first_row)
-    reader = store.reader(0, file)
+    file = write(store, [(entries, rows)], first_row=first_row)
+    reader = store.reader(file)
     block = reader.block(first_row + 6)
     assert (block.entries(), block.rows()) == (entries, rows)
     read = [block.transfer(first_row + row) for row in range(7)]
@@ -171,8 +172,8 @@ def test_every_field_of_a_transfer_is_read_back():
 )
 def test_row_that_is_read_alone_is_that_of_the_decoded_block(blocks):
     store = HistoryStore(new_disk(), HIST)
-    file, _ = write(store, blocks, first_row=70)
-    reader, row = store.reader(0, file), 70
+    file = write(store, blocks, first_row=70)
+    reader, row = store.reader(file), 70
     for entries, rows in blocks:
         for expected in transfers(entries, rows):
             assert reader.block(row).transfer(row) == expected
@@ -208,8 +209,8 @@ def transfers(entries, rows):
 def test_transfers_and_balances_of_an_account_are_found_in_both_directions():
     store, first_row, opening = HistoryStore(new_disk(), HIST), 5000, 10**6
     blocks = list(drawn(3000, first_row))
-    file, _ = write(store, blocks, first_row=first_row, opening=opening)
-    reader = store.reader(0, file)
+    file = write(store, blocks, first_row=first_row, opening=opening)
+    reader = store.reader(file)
     balances, history = dict.fromkeys(range(1, 10), opening), {account: [] for account in range(1, 10)}
     for entries, rows in blocks:
         for row, source, target, amount in zip(
@@ -229,8 +230,8 @@ def test_transfers_and_balances_of_an_account_are_found_in_both_directions():
 
 def test_rows_are_found_by_time_and_log_index():
     store = HistoryStore(new_disk(), HIST)
-    file, _ = write(store, drawn(1500, 200), first_row=200)
-    reader = store.reader(0, file)
+    file = write(store, drawn(1500, 200), first_row=200)
+    reader = store.reader(file)
     for row in (200, 201, 711, 712, 713, 1699):
         assert reader.first_row_at(1000 * row) == row
         assert reader.first_row_at(1000 * row + 1) == row + 1
@@ -245,16 +246,11 @@ def test_numpy_makes_the_same_columns():
 
 def test_any_flipped_bit_is_found_when_it_is_read():
     disk = new_disk()
-    file, _ = write(HistoryStore(disk, HIST), [eventful()])
+    file = write(HistoryStore(disk, HIST), [eventful()])
     [data] = disk.copy().values()
     for flipped in flips(data):
         with pytest.raises(SnapshotDamaged):
-            read_all(HistoryReader(HIST, FileOf(flipped)), file)
-
-
-class FileOf(BytesFile):
-    def size(self):
-        return len(self.data)
+            read_all(HistoryReader(HIST, BytesFile(flipped)), file)
 
 
 def read_all(reader, file):
@@ -276,10 +272,10 @@ def test_no_history_file_stays_open(monkeypatch):
     """A node with many of them would have no descriptors left for its log."""
     disk, opened = new_disk(), []
     store = HistoryStore(disk, HIST)
-    file, _ = write(store, [eventful()])
+    file = write(store, [eventful()])
     open_file = disk.open
     monkeypatch.setattr(disk, "open", lambda path: opened.append(open_file(path)) or opened[-1])
-    read_all(store.reader(0, file), file)
+    read_all(store.reader(file), file)
     assert len(opened) > 3
     assert [one for one in opened if one._is_open] == []
 
@@ -287,172 +283,50 @@ def test_no_history_file_stays_open(monkeypatch):
 def test_a_file_that_cannot_be_read_now_is_not_taken_for_damaged(monkeypatch):
     disk = new_disk()
     store = HistoryStore(disk, HIST)
-    file, _ = write(store, [eventful()])
+    file = write(store, [eventful()])
     failure = DiskFailed("open failed: Too many open files")
     for use in (store.reader, lambda *which: list(store.check(*which))):
         disk.fail_next("open", failure)
         with pytest.raises(HistoryUnreadable, match="Too many open files"):
-            use(0, file)
-    read_all(store.reader(0, file), file)
+            use(file)
+    read_all(store.reader(file), file)
 
 
 def test_a_check_that_fails_takes_back_what_an_earlier_one_found(monkeypatch):
     """A leader would send bytes that it knows to be wrong."""
     disk = new_disk()
     store = HistoryStore(disk, HIST)
-    file, _ = write(store, [eventful()])
-    assert list(store.check(0, file))
-    assert store.is_checked(0, file)
+    file = write(store, [eventful()])
+    assert list(store.check(file))
+    assert store.is_checked(file)
     [path] = disk.copy()
     disk._names[path].flip(800)
     with pytest.raises(SnapshotDamaged):
-        list(store.check(0, file))
-    assert not store.is_checked(0, file)
+        list(store.check(file))
+    assert not store.is_checked(file)
 
 
 def test_a_damaged_file_that_an_operator_has_deleted_need_not_be_set_aside():
     disk = new_disk()
     store = HistoryStore(disk, HIST)
-    file, _ = write(store, [eventful()])
+    file = write(store, [eventful()])
     [path] = disk.copy()
     disk.unlink(path)
     store.set_aside(path)
-    assert not store.has(0, file)
+    assert not store.has(file)
 
 
-# Ids
-
-
-def index_of(*files):
-    """An index of files, each given by the bytes of its ids, its first row and the row after its last one."""
-    index = IdIndex()
-    for number, (ids, *rows) in enumerate(files):
-        add(index, number, ids, *rows)
-    return index
-
-
-def add(index, number, ids, first_row, end):
-    for _ in index.add([listed(number)], [IdsFile(BytesFile(ids), first_row, FILE)]):
-        pass
-
-
-def listed(number):
-    return HistoryFile(bytes([number]), 0)
-
-
-def test_each_id_is_found_and_a_new_one_is_not():
-    store, expected, files = HistoryStore(new_disk(), HIST), {}, []
-    for number in range(3):
-        blocks = list(drawn(1200, number * 1200, seed=number))
-        files.append((write(store, blocks, number, number * 1200)[1], number * 1200, number * 1200 + 1200))
-        for entries, rows in blocks:
-            expected |= dict(zip(rows.ids, entries.first_rows, strict=True))
-    index = index_of(*files)
-    for id_ in list(expected)[::97]:
-        assert index.rows_of([id_], (), 3600) == [expected[id_]]
-    assert index.rows_of(list(expected), (), 3600) == list(range(3600))
-    assert index.rows_of(list(expected), (), 1300) == list(range(1300))
-    assert not index.rows_of(["new", "newer", UUID7, "\ud800"], (), 3600)
-
-
-def test_filter_names_each_hash_that_was_added_and_few_others():
-    draw = np.random.default_rng(3)
-    added, others = (draw.integers(0, 2**64, 10_000, dtype=np.uint64) for _ in range(2))
-    filter_ = Filter(len(added))
-    for part in np.split(added, 4):
-        filter_.add(part)
-    assert filter_.may_have(added).all()
-    assert filter_.may_have(others).sum() < 250
-
-
-def test_reversal_is_found_by_its_original():
-    _, ids = write(HistoryStore(new_disk(), HIST), [eventful()])
-    index = index_of((ids, 70, 77))
-    assert index.rows_of([], [UUID7], 1000) == [70, 76]
-    assert index.rows_of([UUID7], (), 1000) == [70], "who sends it again needs no reversal"
-    greater = "fffffff0-ac96-774b-bcce-b302099a8057"
-    assert index.rows_of([greater], (), 1000) == (), "greater than every UUIDv7 there"
-    assert index.rows_of([greater, UUID7], (), 1000) == [70]
-    assert index.rows_of([greater, "pay-1"], (), 1000) == [71]
-
-
-def reversals(originals, amounts):
-    """The rows of a file: transfers that took effect, each the reversal of another one."""
-    size = len(originals)
-    return TransferRows(
-        ids=[str(uuid_of(random.Random(row))) for row in range(size)],
-        sources=array("I", [1] * size),
-        targets=array("I", [2] * size),
-        amounts=array("q", amounts),
-        statuses=bytes([OK] * size),
-        available=array("q"),
-        unknown_pairs=[],
-        reverses=dict(enumerate(originals)),
-    )
-
-
-def test_amounts_of_reversals_are_added_up_over_all_files_that_a_ledger_knows():  # K20
-    draw, most = random.Random(7), 2**63 - 1
-    originals, files, sums = [f"order {number}" for number in range(300)], [], []
-    for number in range(3):
-        reversed_ = draw.choices(originals[:-1], k=500)
-        amounts = [most if original == "order 0" else draw.randint(1, 10**12) for original in reversed_]
-        builder = IdsBuilder()
-        builder.add(reversals(reversed_, amounts))
-        files.append((builder.encode(FILE), 500 * number, 500 * number + 500))
-        sums.append(dict(sums[-1]) if sums else {})
-        for original, amount in zip(reversed_, amounts, strict=True):
-            total, count = sums[-1].get(original, (0, 0))
-            sums[-1][original] = (total + amount, count + 1)
-    index, known = IdIndex(), []
-    for number, file in enumerate(files):
-        add(index, number, *file)
-        known.append(index.filed(file[-1], tuple(map(listed, range(number + 1)))))
-    for filed, expected in zip(known, sums, strict=True):
-        found = filed.ids.returned([*originals[1:], "\ud800"])
-        assert found == {original: sum_ for original, sum_ in expected.items() if original != "order 0"}
-        assert filed.ids.returned(originals[5:6]) == {originals[5]: expected[originals[5]]}
-        assert filed.ids.returned(originals[-1:]) == {}
-
-
-def test_files_that_were_added_only_in_part_are_added_again():
-    builder = IdsBuilder()
-    builder.add(reversals(["one", "two"], [3, 4]))
-    file, index = (builder.encode(FILE), 0, 2), IdIndex()
-    for _ in zip(index.add([listed(0)], [IdsFile(BytesFile(file[0]), 0, FILE)]), range(PARTS - 1), strict=False):
-        pass
-    assert index.files == ()
-    add(index, 0, *file)
-    filed = index.filed(2, (listed(0),))
-    assert filed.ids.returned(["one", "two"]) == {"one": (3, 1), "two": (4, 1)}
-    assert filed.ids.rows_of((), ["one", "two"]) == [0, 1]
-
-
-def test_recorded_ids_are_found_next_to_one_that_only_looks_like_a_uuid():  # K3
-    """Ids that count as new are paid again."""
-    lookalikes = ["é" + UUID7[1:], "é" + UUID7[1:-1] + "8"]
-    entries, rows = eventful()
-    rows = attrs.evolve(rows, ids=[UUID7, *lookalikes, *rows.ids[3:]])
-    index = index_of((write(HistoryStore(new_disk(), HIST), [(entries, rows)])[1], 0, 7))
-    assert index.rows_of([UUID7], (), 1000) == [0]
-    assert index.rows_of(lookalikes[:1], (), 1000) == [1]
-    assert index.rows_of(lookalikes, (), 1000) == [1, 2]
-
-
-def test_any_flipped_bit_in_the_ids_is_found():
-    _, ids = write(HistoryStore(new_disk(), HIST), [eventful()])
-    for flipped in flips(ids):
-        with pytest.raises(ValueError, match="checksum"):
-            IdsFile(BytesFile(flipped), 0, FILE).check()
-    assert len(ids) > PARTS
-
-
-def test_ids_of_another_history_file_are_refused():  # K3
-    """All ids of the right one would count as new."""
-    _, ids = write(HistoryStore(new_disk(), HIST), [eventful()])
-    assert IdsFile(BytesFile(ids), 70, FILE).end_row == 77
-    with pytest.raises(ValueError, match="checksum"):
-        IdsFile(BytesFile(ids), 70, b"another file")
+def test_requests_read_back_and_their_bytes_are_those_of_every_version():
+    store = HistoryStore(new_disk(), HIST)
+    accounts, balances = ["alice", "Größe", UUID7], array("q", [0, 2**63 - 1, 5])
+    rows = RequestRows([UUID7, "open-1", "x" * 128], accounts, balances, array("Q", [7, 7, 900]), bytes([1, 3, 2]))
+    writer = HistoryWriter(store, RowKind.REQUESTS, 6, 3)
+    writer.encode_requests(rows)
+    file = writer.seal(2)
+    assert (file_name(file), file.size_bytes) == ("0000000002-ee99a08688fbd17df32cf9de20b6b19a.requests", 470)
+    block = store.reader(file).requests_block(8)
+    assert block.rows() == rows
+    assert block.request(7) == ("open-1", RecordedRequest("Größe", 2**63 - 1, 3, 7))
 
 
 # Crashes
@@ -473,8 +347,8 @@ def test_history_file_is_there_as_a_whole_or_not_at_all():  # D12 D13
         for disk in every_power_loss(stopped):
             names = HistoryStore(disk, HIST) and disk.listdir(HIST)
             found.add(len(names))
-            file, _ = write(HistoryStore(disk, HIST), [eventful()])
-            read_all(HistoryStore(disk, HIST).reader(0, file), file)
+            file = write(HistoryStore(disk, HIST), [eventful()])
+            read_all(HistoryStore(disk, HIST).reader(file), file)
             assert len(disk.listdir(HIST)) == 1
     assert found == {0, 1}
 
@@ -498,15 +372,15 @@ def test_file_that_is_made_again_replaces_a_damaged_one_of_the_same_length():
     write(store, [eventful()])
     [path] = disk.copy()
     disk._names[path].flip(800)
-    file, _ = write(store, [eventful()])
-    read_all(store.reader(0, file), file)
+    file = write(store, [eventful()])
+    read_all(store.reader(file), file)
 
 
 def test_new_file_stays_until_a_snapshot_has_listed_it():
     """Another snapshot may become durable before the one that needs it."""
     disk = new_disk()
     store = HistoryStore(disk, HIST)
-    file, _ = write(store, [eventful()])
-    for listed, there in (([], 1), ([(0, file)], 1), ([], 0)):
+    file = write(store, [eventful()])
+    for listed, there in (([], 1), ([file], 1), ([], 0)):
         store.delete_others(listed)
         assert len(disk.listdir(HIST)) == there

@@ -11,7 +11,7 @@ contains, and nothing is raised.
 | `apply_transfers`, `reversals`, `openings` | decide transfers, and account openings |
 | `accounts`, `transfers`, `transfer_index`, `entry_runs`, `sparse_texts` | the state |
 | `history`, `account_index` | find recorded transfers |
-| `filed`, `read_back` | transfers that have left the memory for history files |
+| `filed`, `read_back` | transfers and requests that have left the memory for history files |
 | `sorted_ids` | lists accounts in order |
 | `changes` | list openings and transfers in log order |
 | `digest` | the state digest |
@@ -19,13 +19,13 @@ contains, and nothing is raised.
 | `restore`, `block_validation` | make a ledger from these blocks |
 | `partial_ledger` | make one that decides certain transfers as this one would |
 
-The oldest transfers leave the memory when the driver has written them to history files (`file`, then `forget` step by step). Nothing else
-changes: where the ledger needs one of them, it says so instead of answering (`RowsWanted`, `PageWanted`), and has changed nothing.
+The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then `forget` step by step). Nothing else
+changes: where the ledger may need one of them, it says so instead of answering (`RowsWanted`, `PageWanted`), and has changed nothing.
 
 Invariants: M1 to M3 of docs/contract.md, and `applied_index` takes every log index once, in order.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
@@ -36,7 +36,7 @@ from bankd.core.ledger.apply_transfers import TransferApplier
 from bankd.core.ledger.changes import Changes
 from bankd.core.ledger.commands import Command, CreateAccount, Malformed, Outcome, SubmitTransfers, Unreadable
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
-from bankd.core.ledger.filed import Filed, FiledTransfer, PageRead, PageWanted, RowsWanted, Wanted
+from bankd.core.ledger.filed import Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.ledger.history import History
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.queries import (
@@ -56,7 +56,8 @@ from bankd.core.ledger.queries import (
     TransferFound,
     TransfersPage,
 )
-from bankd.core.ledger.state_blocks import ROWS_MAX, Block, EntryRows, StateHead, TransferRows
+from bankd.core.ledger.read_back import NOTHING_READ, ReadBack
+from bankd.core.ledger.state_blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
 from bankd.core.ledger.transfers import Transfers
 from bankd.types import LogIndex, TimeNs
 
@@ -86,6 +87,7 @@ class Ledger:
         init=False,
         default=attrs.Factory(lambda own: Changes(own._accounts, own._transfers, own._history), takes_self=True),
     )
+    _supplied: RowsWanted | None = attrs.field(init=False, default=None)
 
     @property
     def account_count(self) -> int:
@@ -98,13 +100,18 @@ class Ledger:
         return len(self._transfers)
 
     @property
+    def request_count(self) -> int:
+        """The number of recorded requests to open an account."""
+        return len(self._openings)
+
+    @property
     def reversal_count(self) -> int:
         """The number of reversals that are in memory, whatever their outcome."""
         return self._transfers.reversal_count
 
     @property
     def filed(self) -> Filed | None:
-        """What history files have of the transfers; None: nothing."""
+        """What history files have; None: nothing."""
         return self._transfers.filed
 
     def imbalance(self) -> int:
@@ -114,17 +121,13 @@ class Ledger:
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted:
         """Apply the commands of the entry at `index`, in order. Return one outcome for each.
 
-        If that needs transfers from history files, return which ones, and change nothing: `supply` them, and apply the entry again.
+        If that may need rows from history files, return which ones, and change nothing: `supply` them, and apply the entry again.
 
         `time_ns` is the timestamp of the entry, an unsigned 64-bit number. Leaders never write an earlier one than
         before (K15). If there is one nevertheless, the previous timestamp counts: recorded times never decrease.
         """
-        if self._transfers.filed is not None:
-            ids, originals = _transfer_ids(commands)
-            wanted = self._transfers.unread([*ids, *originals] if originals else ids, ())
-            if wanted is not None:
-                return wanted
-            self._transfers.filed_returns = self._transfers.filed.ids.returned(originals) if originals else {}
+        if (filed := self._transfers.filed) is not None and (wanted := self._unread_by_entry(filed, index, commands)):
+            return wanted
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
         trace: list[bytes] = []
@@ -142,35 +145,60 @@ class Ledger:
         """Pass an entry without commands, such as a configuration. Only `applied_index` changes."""
         self._advance(index)
 
-    def supply(self, rows: Mapping[int, FiledTransfer]) -> None:
-        """Bring the rows that `apply` or `read` wanted. They count until other transfers are asked for."""
-        self._transfers.supply(rows)
+    def supply(self, read: RowsRead) -> None:
+        """Bring the rows that `apply` or `read` wanted. They count until other ones are asked for."""
+        self._supplied = read.wanted
+        self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
+
+    def _unread_by_entry(self, filed: Filed, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
+        supplied = self._supplied
+        if supplied is not None and supplied.entry == index and supplied.filed is filed:
+            return None
+        ids, request_ids = _ids_in(commands)
+        return self._unread(filed, index, filed.ids.in_doubt(ids), filed.request_ids.in_doubt(request_ids))
+
+    def _unread(
+        self, filed: Filed, entry: LogIndex | None, ids: Sequence[str], request_ids: Sequence[str] = ()
+    ) -> RowsWanted | None:
+        """Return what to ask for, or None if no id is in doubt, or these have just been supplied."""
+        wanted = None
+        if ids or request_ids:
+            wanted = RowsWanted(filed, entry, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)))
+            if wanted == self._supplied:
+                return None
+        self._supplied, self._transfers.read_back = None, NOTHING_READ
+        return wanted
 
     def file(self, filed: Filed) -> None:
-        """The driver has written the oldest transfers to history files. They leave the memory by `forget`.
+        """The driver has written the oldest rows to history files. They leave the memory by `forget`.
 
         If a snapshot of the leader has replaced the state meanwhile, that may have more files already.
         """
         known = self._transfers.filed
-        if known is None or filed.rows >= known.rows:
+        if known is None or len(filed.files) > len(known.files):
             self._transfers.filed = filed
 
     @property
     def can_forget(self) -> bool:
         """Whether something in memory is also in history files."""
-        transfers = self._transfers
-        return transfers.filed is not None and (
-            transfers.first_row < transfers.filed.rows or bool(transfers.index.sparse)
+        transfers, filed = self._transfers, self.filed
+        return filed is not None and (
+            transfers.first_row < filed.rows
+            or self._openings.first_row < filed.requests
+            or bool(transfers.index.sparse)
         )
 
     def forget(self) -> None:
-        """Free a part of the memory of transfers that are in history files, if `can_forget`."""
-        transfers = self._transfers
-        assert transfers.filed is not None, "no transfer is in a history file"
-        if transfers.first_row < transfers.filed.rows:
-            end = min(transfers.first_row + FORGET_ROWS, transfers.filed.rows)
+        """Free a part of the memory of rows that are in history files, if `can_forget`."""
+        transfers, openings, filed = self._transfers, self._openings, self.filed
+        assert filed is not None, "no row is in a history file"
+        if transfers.first_row < filed.rows:
+            end = min(transfers.first_row + FORGET_ROWS, filed.rows)
             self._history.forget(end)
             transfers.forget(end)
+        elif openings.first_row < filed.requests:
+            end = min(openings.first_row + FORGET_ROWS, filed.requests)
+            openings.forget(end, is_last=end == filed.requests)
         else:
             transfers.index.shrink()
 
@@ -187,7 +215,8 @@ class Ledger:
                 balance = self._accounts.balance(account)
                 return NotFound() if balance is None else BalanceFound(balance)
             case GetTransfer(tx_id):
-                if self._transfers.index.find(tx_id) is None and (wanted := self._transfers.unread((), (tx_id,))):
+                filed = self.filed if self._transfers.index.find(tx_id) is None else None
+                if filed is not None and (wanted := self._unread(filed, None, filed.ids.in_doubt((tx_id,)))):
                     return wanted
                 transfer = self._transfers.find(tx_id)
                 return NotFound() if transfer is None else TransferFound(transfer)
@@ -217,7 +246,7 @@ class Ledger:
             digest=self.digest,
             opening_balance=self._accounts.balances[OPENING_NUMBER],
             accounts=self.account_count,
-            requests=len(self._openings),
+            requests=self.request_count,
             entries=self._transfers.runs.count(self._transfers.first_row, self.transfer_count),
             transfers=self.transfer_count,
         )
@@ -226,7 +255,9 @@ class Ledger:
     def _apply_other(self, command: Command, index: LogIndex, trace: list[bytes]) -> Outcome:
         match command:
             case CreateAccount():
-                return self._openings.decide(command, index, self.last_time_ns, trace)
+                return self._openings.decide(
+                    command, index, self.last_time_ns, trace, self._transfers.read_back.requests
+                )
             case SubmitTransfers() | Unreadable():
                 trace.append(b"malformed")
                 return Malformed()
@@ -238,13 +269,14 @@ class Ledger:
         self.applied_index = index
 
 
-def _transfer_ids(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the ids of all transfers in the commands, and of those that they reverse."""
+def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the ids of all transfers in the commands and of those that they reverse, and the request ids of openings."""
     if len(commands) == 1 and isinstance(commands[0], SubmitTransfers) and not commands[0].reverses:
         return commands[0].tx_ids, ()
     batches = [command for command in commands if isinstance(command, SubmitTransfers)]
-    ids = list(chain.from_iterable([batch.tx_ids for batch in batches]))
-    return ids, list(filter(None, chain.from_iterable([batch.reverses for batch in batches])))
+    ids: list[str] = list(chain.from_iterable([batch.tx_ids for batch in batches]))
+    ids += filter(None, chain.from_iterable([batch.reverses for batch in batches]))
+    return ids, [one.request_id for one in commands if isinstance(one, CreateAccount) and one.request_id]
 
 
 def _runs(commands: Sequence[Command]) -> Iterator[tuple[list[SubmitTransfers], Command | None]]:
@@ -288,14 +320,23 @@ class FrozenState:
         return self._transfers.first_row
 
     @property
-    def filed(self) -> Filed | None:
-        """The transfers that are in history files already."""
-        return self._transfers.filed
+    def later_rows(self) -> int:
+        """How many transfers and requests the ledger has recorded since."""
+        return len(self._transfers) - self.head.transfers + len(self._openings) - self.head.requests
 
     @property
-    def filed_rows(self) -> int:
-        """How many these are."""
-        return 0 if self.filed is None else self.filed.rows
+    def first_request(self) -> int:
+        """The same for requests."""
+        return self._openings.first_row
+
+    @property
+    def filed(self) -> Filed | None:
+        """What is in history files already."""
+        return self._transfers.filed
+
+    def request_rows(self, begin: int, end: int) -> RequestRows:
+        """Return these requests, for a history file."""
+        return self._openings.rows(begin, end)
 
     def transfer_rows(self, begin: int, end: int) -> TransferRows:
         """Return these rows, for a history file."""
@@ -310,19 +351,19 @@ class FrozenState:
         [opening] = self._accounts.initial_balances(number, number + 1)
         return opening + self._transfers.change_before(number)
 
-    def blocks(self, filed_rows: int = 0) -> Iterator[Block]:
+    def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
         """Yield the head and the blocks of `state_blocks`. Making one block takes 0.1 ms or less.
 
-        `filed_rows`: how many transfers are in history files, and so not in the blocks. The ledger may apply entries between any two blocks.
+        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two blocks.
         Each call begins with the head again.
         """
-        begin, end = filed_rows, self.head.transfers
+        begin, end = 0 if filed is None else filed.rows, self.head.transfers
         runs = self._transfers.runs
         row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
         yield attrs.evolve(self.head, entries=runs.count(row, end))
         for first, behind in _cuts(0, self.head.accounts):
             yield self._accounts.rows(first, behind, self._balances)
-        for first, behind in _cuts(0, self.head.requests):
+        for first, behind in _cuts(0 if filed is None else filed.requests, self.head.requests):
             yield self._openings.rows(first, behind)
         while row < end:
             entries, row = runs.rows(row, end, ROWS_MAX)

@@ -1,14 +1,15 @@
-"""What the ledger and its driver tell each other about transfers that are in history files.
+"""What the ledger and its driver tell each other about rows that are in history files.
 
-Recorded transfers are rows, numbered from 0 since the bank's first one, and never change. The driver writes the oldest ones to history
-files of equal length, and the ledger then forgets them. Where it needs them again, `Ledger.apply` and `Ledger.read` return what is wanted
-instead of an answer, and have changed nothing. The driver reads it and passes it in.
+There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0 since the bank's first one, and
+no row ever changes. The driver writes the oldest ones to history files of equal length, and the ledger then forgets them. Where it may need them
+again, `Ledger.apply` and `Ledger.read` return what is wanted instead of an answer, and have changed nothing. The driver reads it and passes it in.
 
 Files know accounts by number. So in a `FiledTransfer` the ids of source and target are empty, and the ledger fills them in, except for
 COMMITTED_INVALID_ACCOUNT, where the file has both ids.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum
 from typing import Final, Protocol
 
 import attrs
@@ -18,36 +19,50 @@ from bankd.core.ledger.queries import ChangePosition, ListTransfers
 from bankd.types import LogIndex
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
+REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
 
 
-class FiledIds(Protocol):
-    """Finds transfers in history files by their ids. It never misses one, and may name others."""
+class RowKind(Enum):
+    """In the order in which a snapshot lists their files."""
 
-    def rows_of(self, ids: Sequence[str], originals: Sequence[str] = ()) -> Sequence[int]:
-        """Return the rows that may have one of all these ids, or reverse one of `originals`; each once, in order. Empty: all ids are surely new.
+    TRANSFERS = "transfers"
+    REQUESTS = "requests"  # to open an account
 
-        A reversal counts only if it took effect, so one transfer has at most REVERSALS_MAX. The ids may be any strings, also malformed ones.
-        """
-
-    def returned(self, originals: Sequence[str]) -> Mapping[str, tuple[int, int]]:
-        """Return how much reversals in files have returned of these transfers, and how many there are. Transfers without one are left out."""
+    def file_rows(self, of_transfers: int) -> int:
+        """Return how many rows a file of this kind has, if one of transfers has so many."""
+        return of_transfers if self is RowKind.TRANSFERS else max(1, of_transfers // REQUEST_FILES_PER_FILE)
 
 
 @attrs.frozen
 class HistoryFile:
-    """A history file, as a snapshot lists it. The files are in the order of their rows."""
+    """A history file, as a snapshot lists it. Those of each kind are numbered from 0, in the order of their rows."""
 
     content_id: bytes
     size_bytes: int
+    number: int
+    kind: RowKind = RowKind.TRANSFERS
+
+
+def of_kind(files: Iterable[HistoryFile], kind: RowKind) -> tuple[HistoryFile, ...]:
+    return tuple([file for file in files if file.kind is kind])
+
+
+class FiledIds(Protocol):
+    """What memory knows of the ids in history files."""
+
+    def in_doubt(self, ids: Sequence[str]) -> Sequence[str]:
+        """Return those of the ids that a file may have; all others are surely new. They may be any strings, also malformed ones."""
 
 
 @attrs.frozen(eq=False)
 class Filed:
-    """The rows that are in history files: all before `rows`."""
+    """What is in history files: all transfers before row `rows`, and all requests before row `requests`."""
 
     rows: int
     files: tuple[HistoryFile, ...]
     ids: FiledIds
+    requests: int
+    request_ids: FiledIds
 
 
 @attrs.frozen
@@ -60,10 +75,33 @@ class FiledTransfer:
 
 
 @attrs.frozen
-class RowsWanted:
-    """The ledger cannot go on without these rows. The answer is a `Mapping[int, FiledTransfer]`."""
+class RecordedRequest:
+    """A request to open an account, and its first answer."""
 
-    rows: tuple[int, ...]
+    account: str
+    initial_balance: int
+    answer: int  # a `RequestAnswer`
+    index: int
+
+
+@attrs.frozen
+class RowsWanted:
+    """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
+
+    filed: Filed
+    entry: LogIndex | None  # that needs them. None: a read does, and wants the reversals of these transfers, too
+    ids: tuple[str, ...]  # of transfers
+    request_ids: tuple[str, ...] = ()
+
+
+@attrs.frozen(eq=False)
+class RowsRead:
+    """What the files have under the wanted ids. An id that is missing here is new. There may be other rows, too."""
+
+    wanted: RowsWanted
+    transfers: Mapping[int, FiledTransfer]  # by row
+    returned: Mapping[str, tuple[int, int]]  # by the id of a transfer: the sum and the number of its reversals
+    requests: Mapping[str, RecordedRequest]  # by request id
 
 
 @attrs.frozen

@@ -12,15 +12,19 @@ The first rule that applies decides:
 Answers 3 to 5 are recorded if there is a request id (K10), so the same request always gets the same answer. Without a
 request id nothing is recorded, and a retry of a successful opening is told that the account exists. A request id and a
 transfer id may be equal: they are separate namespaces.
+
+A client that opens an account "unless it exists" records a request each time. So the oldest requests leave the memory for history files, as transfers do.
 """
 
 from array import array
+from collections.abc import Mapping
 from struct import pack
 
 import attrs
 
 from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.commands import AccountCreated, CreateAccount, Malformed, RequestConflict
+from bankd.core.ledger.filed import RecordedRequest
 from bankd.core.ledger.state_blocks import RequestAnswer, RequestRows
 from bankd.core.ledger.validation import validate_create_account
 from bankd.types import AccountId, LogIndex, TimeNs, TxId
@@ -30,10 +34,12 @@ from bankd.types import AccountId, LogIndex, TimeNs, TxId
 class Openings:
     """Owns the recorded requests: their columns, and the row of each request id.
 
-    Invariant: rows are in the order in which the requests were decided. A row is never changed or removed.
+    Invariant: rows are in the order in which the requests were decided. A row never changes. Those before `first_row` are in history
+    files, and the columns begin there.
     """
 
     _accounts: Accounts
+    first_row: int = 0
     _row_by_id: dict[TxId, int] = attrs.field(factory=dict)
     _ids: list[TxId] = attrs.field(factory=list)
     _named: list[AccountId] = attrs.field(factory=list)  # the account that was to be opened
@@ -42,31 +48,39 @@ class Openings:
     _answers: bytearray = attrs.field(factory=bytearray)
 
     def __len__(self) -> int:
-        return len(self._ids)
+        """How many were ever recorded."""
+        return self.first_row + len(self._ids)
 
     def decide(
-        self, command: CreateAccount, index: LogIndex, time_ns: TimeNs, trace: list[bytes]
+        self,
+        command: CreateAccount,
+        index: LogIndex,
+        time_ns: TimeNs,
+        trace: list[bytes],
+        filed: Mapping[str, RecordedRequest],
     ) -> AccountCreated | RequestConflict | Malformed:
-        """Open the account, or return why not. Append what the state digest must cover to `trace`."""
+        """Open the account, or return why not. Append what the state digest must cover to `trace`. `filed` has the request, if a history file has it."""
         if validate_create_account(command) is not None:
             trace.append(b"malformed")
             return Malformed()
-        outcome = self._recorded_answer(command) or self._decide_new(command, index, time_ns)
+        outcome = self._recorded_answer(command, filed) or self._decide_new(command, index, time_ns)
         self._trace(command, outcome, trace)
         return outcome
 
     def rows(self, begin: int, end: int) -> RequestRows:
+        assert begin >= self.first_row, f"request {begin} is in a history file"
+        places = slice(begin - self.first_row, end - self.first_row)
         return RequestRows(
-            ids=self._ids[begin:end],
-            accounts=self._named[begin:end],
-            initial_balances=self._initial_balances[begin:end],
-            indexes=self._indexes[begin:end],
-            answers=bytes(self._answers[begin:end]),
+            ids=self._ids[places],
+            accounts=self._named[places],
+            initial_balances=self._initial_balances[places],
+            indexes=self._indexes[places],
+            answers=bytes(self._answers[places]),
         )
 
     def extend(self, rows: RequestRows) -> bool:
         """Append requests of a frozen state. Return whether all their ids are new."""
-        first = len(self._ids)
+        first = len(self)
         self._row_by_id.update(zip(rows.ids, range(first, first + len(rows.ids)), strict=True))
         self._ids += rows.ids
         self._named += map(self._accounts.interned, rows.accounts)
@@ -75,16 +89,35 @@ class Openings:
         self._answers += rows.answers
         return len(self._row_by_id) == len(self._ids)
 
-    def _recorded_answer(self, command: CreateAccount) -> AccountCreated | RequestConflict | None:
-        row = None if command.request_id is None else self._row_by_id.get(command.request_id)
+    def forget(self, end: int, *, is_last: bool) -> None:
+        """Forget the rows before row `end`. They are in history files. `is_last`: no other rows follow them soon."""
+        count, self.first_row = end - self.first_row, end
+        for request_id in self._ids[:count]:
+            del self._row_by_id[request_id]
+        for column in (self._ids, self._named, self._initial_balances, self._indexes, self._answers):
+            del column[:count]
+        if is_last:
+            self._row_by_id = dict(self._row_by_id)  # deleting gives no memory back
+
+    def _find(self, request_id: TxId) -> RecordedRequest | None:
+        row = self._row_by_id.get(request_id)
         if row is None:
             return None
+        at = row - self.first_row
+        return RecordedRequest(self._named[at], self._initial_balances[at], self._answers[at], self._indexes[at])
+
+    def _recorded_answer(
+        self, command: CreateAccount, filed: Mapping[str, RecordedRequest]
+    ) -> AccountCreated | RequestConflict | None:
+        first = None if command.request_id is None else self._find(command.request_id) or filed.get(command.request_id)
+        if first is None:
+            return None
         same = {
-            "account": self._named[row] == command.account,
-            "initial_balance": self._initial_balances[row] == command.initial_balance,
+            "account": first.account == command.account,
+            "initial_balance": first.initial_balance == command.initial_balance,
         }
         differs = tuple(field for field, equal in same.items() if not equal)
-        return RequestConflict(differs) if differs else _answer(self._answers[row], self._indexes[row])
+        return RequestConflict(differs) if differs else _answer(first.answer, first.index)
 
     def _decide_new(self, command: CreateAccount, index: LogIndex, time_ns: TimeNs) -> AccountCreated:
         answer = self._open(command, index, time_ns)
@@ -93,7 +126,7 @@ class Openings:
         return answer
 
     def _record(self, request_id: TxId, command: CreateAccount, answer: AccountCreated) -> None:
-        self._row_by_id[request_id] = len(self._ids)
+        self._row_by_id[request_id] = len(self)
         self._ids.append(request_id)
         self._named.append(self._accounts.interned(command.account))
         self._initial_balances.append(command.initial_balance)

@@ -1,4 +1,4 @@
-"""Transfers that the driver has read back from history files, for the next `Ledger.apply` or `Ledger.read`."""
+"""Rows that the driver has read back from history files, for the next `Ledger.apply` or `Ledger.read`."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -6,15 +6,17 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer
+from bankd.core.ledger.filed import FiledTransfer, RecordedRequest
 from bankd.types import AccountId, TransferStatus
 
 
 @attrs.define(eq=False)
 class ReadBack:
-    """Rows by number, by transfer id, and the reversals that took effect by the id of their original."""
+    """Transfers by row and by id, and the reversals that took effect by the id of their original. The others are those of `RowsRead`."""
 
     rows: Mapping[int, FiledTransfer] = attrs.field(factory=dict)
+    returned: Mapping[str, tuple[int, int]] = attrs.field(factory=dict)
+    requests: Mapping[str, RecordedRequest] = attrs.field(factory=dict)
     by_id: dict[str, int] = attrs.field(init=False, factory=dict)
     reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
 

@@ -68,7 +68,7 @@ class LedgerBuilder:
 
     def __attrs_post_init__(self) -> None:
         self._transfers = Transfers(self._accounts.ids, self._filed)
-        self._openings = Openings(self._accounts)
+        self._openings = Openings(self._accounts, 0 if self._filed is None else self._filed.requests)
 
     def add(self, block: Block) -> None:
         """Add the next block.
@@ -132,12 +132,13 @@ class LedgerBuilder:
     def _add_head(self, head: StateHead) -> None:
         require(self._head is None, "a second head")
         verify_head(head)
-        filed_rows = 0 if self._filed is None else self._filed.rows
+        filed_rows, filed_requests = self._transfers.first_row, self._openings.first_row
+        require(filed_requests <= head.requests, f"{head.requests} requests, and {filed_requests} in history files")
         require(filed_rows <= head.transfers, f"{head.transfers} transfers, and {filed_rows} in history files")
         self._head = head
         self._missing = {
             AccountRows: head.accounts,
-            RequestRows: head.requests,
+            RequestRows: head.requests - filed_requests,
             EntryRows: head.entries,
             TransferRows: head.transfers - filed_rows,
         }

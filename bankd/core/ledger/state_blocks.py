@@ -8,7 +8,7 @@ kind without rows has no block. So equal states have equal blocks on every node.
 The first account row is account 1, the next one account 2, and so on. `@opening`, account 0, has no row: its balance is
 in the head. Transfers name accounts by these numbers. Entries name their first transfer by its row.
 
-If there are history files, they have the transfers before the first one here.
+If there are history files, they have the requests and the transfers before the first ones here.
 
 Invariant: the columns of a block have equal lengths, except `available` and `unknown_pairs`, which have one value for
 each row with a status that needs it, and the optional texts.
@@ -49,9 +49,9 @@ class StateHead:
     digest: bytes
     opening_balance: int  # of `@opening`: 0 or less
     accounts: int  # customers' accounts
-    requests: int
+    requests: int  # history files included
     entries: int  # rows of EntryRows
-    transfers: int  # history files included
+    transfers: int  # likewise
 
     @property
     def rows(self) -> int:

@@ -6,8 +6,7 @@ id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 
 
 Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history files, and have left
-  the memory. `_read_back` has some of them while one entry or one read needs them, and `filed_returns` what reversals in files returned of the
-  transfers that the entry reverses: amounts and numbers.
+  the memory. `read_back` has some of them while one entry or one read needs them.
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
 - Account number `NO_ACCOUNT` means that no account had this id when the transfer was decided. `_unknown_pairs` has both
   ids of such a row. If the account is opened later, the row stays as it is.
@@ -19,7 +18,7 @@ Limits: a column can name 2**32 accounts.
 """
 
 from array import array
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Final
 
@@ -28,7 +27,7 @@ import attrs
 from bankd.core.ledger.accounts import OPENING_NUMBER
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.entry_runs import EntryRuns
-from bankd.core.ledger.filed import Filed, FiledTransfer, RowsWanted
+from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.read_back import NOTHING_READ, ReadBack, named
 from bankd.core.ledger.sparse_texts import SparseTexts
 from bankd.core.ledger.state_blocks import TransferRows
@@ -89,8 +88,7 @@ class Transfers:
     _reverses: SparseTexts = attrs.field(init=False, factory=SparseTexts)
     _reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
     changes: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
-    _read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
-    filed_returns: Mapping[str, tuple[int, int]] = attrs.field(init=False, factory=dict)
+    read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
 
     def __attrs_post_init__(self) -> None:
         self.index = TransferIndex(0 if self.filed is None else self.filed.rows)
@@ -110,21 +108,6 @@ class Transfers:
         return self.index.first
 
     # Rows in history files
-
-    def supply(self, rows: Mapping[int, FiledTransfer]) -> None:
-        """Use these rows, which were read from history files, until `unread` is asked for other transfers."""
-        self._read_back = ReadBack(rows) if rows else NOTHING_READ
-
-    def unread(self, ids: Sequence[str], originals: Sequence[str]) -> RowsWanted | None:
-        """Return the rows in history files that may be these transfers, or reversals of `originals`, or None if there is none, or all have been supplied."""
-        if self.filed is None:
-            return None
-        found = self.filed.ids.rows_of(ids, originals)
-        if not found:
-            self._read_back = NOTHING_READ
-            return None
-        rows = tuple([row for row in found if row < self.first_row])
-        return None if self._read_back.rows.keys() >= set(rows) else RowsWanted(rows)
 
     def forget(self, end: int) -> None:
         """Forget the rows before row `end`. They are in history files."""
@@ -173,7 +156,7 @@ class Transfers:
 
     def add(self, tx_ids: Sequence[TxId]) -> list[bool] | None:
         """Add the ids that are not recorded yet, in order. Return which ones these are, or None for all. Their rows follow with `record`."""
-        filed = self._read_back.by_id
+        filed = self.read_back.by_id
         if not filed or filed.keys().isdisjoint(tx_ids):
             return self.index.add(tx_ids)
         is_new = [tx_id not in filed for tx_id in tx_ids]
@@ -226,7 +209,7 @@ class Transfers:
                 continue
             row = self.find_row(TxId(reverses))
             if row is None:
-                if self.filed is None or not self.filed.ids.rows_of((reverses,)):
+                if self.filed is None or not self.filed.ids.in_doubt((reverses,)):
                     return False
             else:
                 original = None if row >= first + place else self.original(row)
@@ -242,7 +225,7 @@ class Transfers:
     def find_row(self, tx_id: TxId) -> int | None:
         """Return the row with this id, if it is in memory or was read back."""
         row = self.index.find(tx_id)
-        return self._read_back.by_id.get(tx_id) if row is None else row
+        return self.read_back.by_id.get(tx_id) if row is None else row
 
     def find(self, tx_id: TxId) -> TransferRecord | None:
         """Return what was recorded, if it is in memory or was read back."""
@@ -257,7 +240,7 @@ class Transfers:
     def original(self, row: int) -> Original | None:
         """Return what is left to reverse of the transfer in a row, or None if it cannot be reversed."""
         if row < self.first_row:
-            filed = self._read_back.rows[row]
+            filed = self.read_back.rows[row]
             record, source, target = filed.record, filed.source, filed.target
             tx_id, amount, can_be_reversed = record.tx_id, record.amount, record.status == _OK and not record.reverses
         else:
@@ -266,7 +249,7 @@ class Transfers:
             tx_id, can_be_reversed = self.index.ids[place], self._statuses[place] == _OK and not self._reverses.at(row)
         if not can_be_reversed:
             return None
-        returned, count = self.filed_returns.get(tx_id, (0, 0))
+        returned, count = self.read_back.returned.get(tx_id, (0, 0))
         filed_rows = 0 if self.filed is None else self.filed.rows  # some may still be in memory, and count only once
         recent = [row for row in self._reversals.get(tx_id, ()) if row >= filed_rows]
         returned += sum([self._amounts[row - self.index.base] for row in recent])
@@ -274,7 +257,7 @@ class Transfers:
 
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
         """Return the ids and amounts of the transfers that returned money of this one, in order."""
-        filed = [self._read_back.rows[row].record for row in self._read_back.reversals.get(tx_id, ())]
+        filed = [self.read_back.rows[row].record for row in self.read_back.reversals.get(tx_id, ())]
         found = {record.tx_id: record.amount for record in filed}
         for row in self._reversals.get(tx_id, ()):
             place = row - self.index.base
@@ -284,7 +267,7 @@ class Transfers:
     def record_at(self, row: int) -> TransferRecord:
         """Return what was recorded in a row, without later reversals."""
         if row < self.first_row:
-            return named(self._read_back.rows[row], self._account_ids)
+            return named(self.read_back.rows[row], self._account_ids)
         place = row - self.index.base
         source, target = self._unknown_pairs.get(row) or (
             self._account_ids[self._sources[place]],

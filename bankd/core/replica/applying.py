@@ -18,23 +18,23 @@ An entry may need transfers that are in history files (`wanted`): a repeated id,
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 import attrs
 
 from bankd.core.ledger.commands import Command
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FiledTransfer, RowsWanted
+from bankd.core.ledger.filed import RowsRead, RowsWanted
 from bankd.core.raft.configurations import ConfigurationCodec
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica import refusals
 from bankd.core.replica.comparison import DigestRing
 from bankd.core.replica.costs import FILED_ROW_NS, applying_ns
 from bankd.core.replica.effects import Reply
-from bankd.core.replica.snapshot_policy import SnapshotPolicy
+from bankd.core.replica.snapshot_policy import Counts, SnapshotPolicy
 from bankd.core.replica.writes import Writes
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, unreadable_version
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, HISTORY_SINCE, unreadable_version
 from bankd.errors import ProtocolError, Refusal, UnknownEntryVersion
 from bankd.status import DigestReport
 from bankd.types import LogIndex, Term, TimeNs
@@ -108,6 +108,13 @@ class Applier:
     def schedule_next_snapshot(self) -> None:
         """Apply entries again, until the next snapshot is due."""
         self.distance_left = self._policy.distance_to_next(self.applied_index, self.commands_bytes)
+        self._marks = self._policy.next_marks(self._counts)
+
+    @property
+    def _counts(self) -> Counts:
+        """What counts for snapshots. Before a cluster has history files, all of it is still to come."""
+        ledger, has_files = self.ledger, self.version >= HISTORY_SINCE
+        return Counts(ledger.applied_index, ledger.transfer_count, ledger.request_count) if has_files else Counts()
 
     @property
     def applied_index(self) -> LogIndex:
@@ -120,10 +127,10 @@ class Applier:
             return refusals.digest_forgotten(index, self.digests.oldest)
         return DigestReport(index, digest, self.ledger.imbalance())
 
-    def supply(self, rows: Mapping[int, FiledTransfer]) -> None:
+    def supply(self, read: RowsRead) -> None:
         """Go on with the first entry of the backlog: here are the rows that it wanted."""
-        self.ledger.supply(rows)
-        self.wanted, self._rows_supplied = None, len(rows)
+        self.ledger.supply(read)
+        self.wanted, self._rows_supplied = None, len(read.transfers) + len(read.requests)
 
     def apply(self, budget_ns: int, replies: list[Reply]) -> int:
         """Apply entries until the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an entry wants rows from
@@ -152,6 +159,9 @@ class Applier:
             self.digests.record(entry.index, self.ledger.digest)
             self.commands_bytes += size
             self.distance_left -= way_per_entry + way_per_byte * size
+            ledger, (entries, transfers, requests) = self.ledger, self._marks
+            if entry.index >= entries or ledger.transfer_count >= transfers or ledger.request_count >= requests:
+                self._pass_mark()
             reversals = self.ledger.reversal_count
             budget_ns -= applying_ns(size, commands, reversals - reversals_before)
             reversals_before = reversals
@@ -159,6 +169,12 @@ class Applier:
                 budget_ns -= FILED_ROW_NS * self._rows_supplied
                 self._rows_supplied = 0
         return budget_ns
+
+    def _pass_mark(self) -> None:
+        if self.version >= HISTORY_SINCE:
+            if self._policy.is_due(self._marks, self._counts, self.ledger.account_count):
+                self.distance_left = 0
+            self._marks = self._policy.next_marks(self._counts)
 
     def _apply_commands(self, entry: Entry, replies: list[Reply]) -> int:
         """Apply one entry, or set `wanted`. Return the number of its commands."""

@@ -335,14 +335,10 @@ class Replica:
             notices, differences = self._comparison.take_output()
             sends += notices
             events += differences
-        # While an entry waits for rows, others that it needs must not leave the memory: it would ask for them, too, and wait again.
-        forgets = self.snapshots.can_forget and self._applier.wanted is None
-        if forgets:
+        if self.snapshots.can_forget:
             self.snapshots.forget()
         more = bool(
-            self._reads.answerable
-            or (self._applier.backlog and not self._gathers)
-            or (forgets and self.snapshots.can_forget)
+            self._reads.answerable or (self._applier.backlog and not self._gathers) or self.snapshots.can_forget
         )
         self._has_ticked = False
         due = self.snapshots.take(self.ledger) if self.snapshots.is_due else None

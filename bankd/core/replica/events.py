@@ -11,7 +11,7 @@ import attrs
 
 from bankd.core.ledger.commands import Command
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import Filed, FiledTransfer, PageRead, Wanted
+from bankd.core.ledger.filed import Filed, PageRead, RowsRead, Wanted
 from bankd.core.ledger.queries import Query
 from bankd.core.raft.messages import Message, SnapshotRef
 from bankd.core.raft.ready import ChunkWanted
@@ -221,7 +221,7 @@ class HistoryRead:
     """What the replica wanted from history files: rows by number, or a page. None: a file cannot be read."""
 
     wanted: Wanted
-    result: Mapping[int, FiledTransfer] | PageRead | None
+    result: RowsRead | PageRead | None
 
 
 @frozen

@@ -19,13 +19,13 @@ Source: Ongaro's thesis (2014), 6.4.
 
 import heapq
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, assert_never
 
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FiledTransfer, PageRead, PageWanted, RowsWanted, Wanted
+from bankd.core.ledger.filed import PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AGE_UNKNOWN_MS, AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -44,7 +44,7 @@ class FiledRead:
     wanted: Wanted
     index: LogIndex
     age_ms: int
-    result: Mapping[int, FiledTransfer] | PageRead | None = None  # None: the driver is reading
+    result: RowsRead | PageRead | None = None  # None: the driver is reading
 
     @property
     def reply_to(self) -> ReplyTo:
@@ -198,7 +198,7 @@ class Reads:
         self.count += 1
         self.in_files.setdefault(read.wanted, []).append(read)
 
-    def history_read(self, wanted: Wanted, result: Mapping[int, FiledTransfer] | PageRead) -> None:
+    def history_read(self, wanted: Wanted, result: RowsRead | PageRead) -> None:
         """The driver has read this from history files."""
         for read in self.in_files.pop(wanted, ()):
             self.answerable.append(attrs.evolve(read, result=result))
@@ -214,7 +214,7 @@ class Reads:
         if isinstance(read.wanted, PageWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
-        assert isinstance(read.result, Mapping), f"{read.result} has no rows"
+        assert isinstance(read.result, RowsRead), f"{read.result} has no rows"
         ledger.supply(read.result)
         return self.answer(read.call, ledger, now_ns)
 

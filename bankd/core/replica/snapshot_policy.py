@@ -9,26 +9,56 @@ total reaches the next whole number. So one is due after `entries` entries at th
 bytes at the latest. Two separate counters would do the same, but their snapshots would often follow each other
 closely. The log is kept from the last snapshot but one, and would then be very short.
 
+In a cluster with history files a snapshot costs little more than the accounts. There one is also due
+- after each entry that fills a file of `rows` transfers, or brings the requests to a multiple of that. Only a snapshot lets rows leave the memory, and
+  at this moment it has nearly none of them itself. So memory and the log stay near the size of one file;
+- after each `rows` / ENTRY_ROWS entries, which a start applies in the same time as a file;
+- after the entry that raises the cluster to this version, if it has so many of either already.
+With more than `rows` accounts every second of these is left out, and so on.
+
 CONFIG entries do not count by size: each node writes its first one itself, and the addresses in it can differ.
 
 Limits: nodes with different policies take snapshots at different indexes.
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
 from bankd.types import LogIndex
 
 NEVER: Final = 2**63
+ENTRY_ROWS: Final = 16  # applying an entry takes as long as so many transfers in it
+
+
+class Counts(NamedTuple):
+    """Since the bank began."""
+
+    entries: int = 0
+    transfers: int = 0
+    requests: int = 0
 
 
 @attrs.frozen
 class SnapshotPolicy:
-    """A snapshot is due after this many entries, or this many bytes of commands, at the latest."""
+    """A snapshot is due after this many entries, or this many bytes of commands, at the latest. `rows`: of a history file."""
 
     entries: int = NEVER
     commands_bytes: int = NEVER
+    rows: int = NEVER
+
+    def next_marks(self, counts: Counts) -> Counts:
+        """Return the counts before which `is_due` need not be asked."""
+        return Counts(*[(count // step + 1) * step for count, step in zip(counts, self._steps, strict=True)])
+
+    def is_due(self, marks: Counts, counts: Counts, accounts: int) -> bool:
+        """Whether a snapshot is due in a cluster with history files. `marks` are as of before an entry, the others as of after it."""
+        steps = [step * (accounts // self.rows + 1) for step in self._steps]
+        return any(count // step > (mark - 1) // step for mark, count, step in zip(marks, counts, steps, strict=True))
+
+    @property
+    def _steps(self) -> Counts:
+        return Counts(max(1, self.rows // ENTRY_ROWS), self.rows, self.rows)
 
     def distance_to_next(self, index: LogIndex, commands_bytes: int) -> int:
         """Return the distance from the entry at `index` to the next snapshot, with this many bytes of commands up to

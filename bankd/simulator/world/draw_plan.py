@@ -18,6 +18,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.filed import FILE_ROWS
 from bankd.simulator.world.draw_absences import draw_absences
 from bankd.simulator.world.draw_calls import draw_operations
 from bankd.simulator.world.draw_damage import Damage, draw_damage, draw_lost_disk
@@ -68,6 +69,7 @@ SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)
 SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
 SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
 HISTORY_FILES_ROWS: Final = (20, 60, 300)  # so that most runs of the new program have many files
+SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)  # mostly none for a file, or no log would grow long
 ABSENCES_PPM: Final = 750_000  # of runs with snapshots: nodes are away for long
 DAMAGED_PPM: Final = 350_000  # of runs: the disks of a minority are damaged
 CHANGES_PPM: Final = 400_000  # of runs: members change
@@ -113,7 +115,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         operations = tuple(with_memos(upgrades, operations))
     elif seed >= FIRST_SEED:
         upgraded = frozenset(nodes)
-    limits = draw_limits(stream, tight=tight)
+    limits, history = draw_limits(stream, tight=tight), Stream(seed, "swarm history")
     return Plan(
         seed=seed,
         nodes=nodes,
@@ -123,7 +125,8 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         limits=attrs.evolve(
             limits,
             snapshot_chunk_bytes=snapshots.pick(SNAPSHOT_CHUNKS_BYTES),
-            history_file_rows=Stream(seed, "swarm history").pick(HISTORY_FILES_ROWS),
+            history_file_rows=history.pick(HISTORY_FILES_ROWS),
+            snapshot_rows=history.pick(SNAPSHOTS_ROWS),
         ),
         network=draw_network(product, stream, tight=tight),
         disk=draw_disk(product, stream),

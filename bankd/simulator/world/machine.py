@@ -206,6 +206,7 @@ class Machine:
                 reads_waiting_max=limits.reads_waiting_max,
             ),
             entry_bytes_max=limits.entry_bytes_max,
+            snapshot_rows=limits.snapshot_rows,
         )
         found = startup_state_of(opened, self.disk)
         self.process = Process(
@@ -331,7 +332,7 @@ class Machine:
             self._enter(process, action)
 
     def delete_files(self, paths: Iterable[Path]) -> None:
-        """An operator stops the node, deletes damaged history files and their ids, and starts it. So a leader refills it. A real node only fetches
+        """An operator stops the node, deletes damaged history files and the id index, and starts it. So a leader refills it. A real node only fetches
         the files (node/history_repair.py)."""
         self.end("damaged history", power=False, for_ns=SUPERVISOR_NS)
         for path in paths:

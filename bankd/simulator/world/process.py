@@ -40,13 +40,12 @@ from bankd.simulator.world.context import Context
 from bankd.simulator.world.disk_work import LogWriter, run_jobs
 from bankd.simulator.world.network import ClientCall
 from bankd.simulator.world.peers import Peers
-from bankd.snapshot.jobs import JobQueue
-from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
+from bankd.snapshot.jobs import JobQueue, SnapshotEvent
+from bankd.snapshot.manager import SnapshotManager
 from bankd.snapshot.start import Opened
 from bankd.status import Newcomer
 from bankd.storage.damaged_log import remove_marker
 from bankd.storage.file_names import HISTORY
-from bankd.storage.history_store import ids_name
 from bankd.types import LogIndex, NodeId
 from bankd.wire.methods import WRITES
 from bankd.wire.requests import Read, Write, decode_request
@@ -95,6 +94,7 @@ class Process:
             self._take_snapshot_event,
             sent_bytes=snapshot_chunk_bytes,
             file_rows=history_file_rows,
+            indexer=opened.indexer,
         )
         self._history = opened.data_dir.path / HISTORY
         self._refill_jobs = JobQueue(jobs_max=1)
@@ -114,11 +114,11 @@ class Process:
             self._later(0, self._alert_operator)
 
     def _alert_operator(self) -> None:
-        names = [name for file in self.manager.unusable for name in (file, ids_name(file))]
+        names = [*self.manager.history.unusable, *self.manager.history.store.segment_names()]
         self._machine.delete_files([self._history / name for name in names])
 
     def _check_history(self) -> None:
-        self.manager.check_history()
+        self.manager.history.check_later()
         self._later(HISTORY_CHECK_NS, self._check_history)
 
     # Events and calls

@@ -101,7 +101,11 @@ class ReplicaTrace(Trace):
         if effects.snapshot_due is not None:
             self.note(now_ns, node, f"{node} begins snapshot {effects.snapshot_due.index}")
         for wanted in effects.wanted:
-            words = f"rows {wanted.rows}" if isinstance(wanted, RowsWanted) else f"from row {wanted.begin}"
+            words = (
+                " ".join((*wanted.ids, *wanted.request_ids))
+                if isinstance(wanted, RowsWanted)
+                else f"from row {wanted.begin}"
+            )
             self.note(now_ns, node, f"{node} reads history files: {words}")
         for event in effects.events:
             self.note(now_ns, node, show_event(node, event))

@@ -7,7 +7,17 @@ import attrs
 from bankd.core.ledger import history
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import Filed, FiledTransfer, HistoryFile, PageRead, PageWanted, RowsWanted
+from bankd.core.ledger.filed import (
+    Filed,
+    FiledTransfer,
+    HistoryFile,
+    PageRead,
+    PageWanted,
+    RecordedRequest,
+    RowKind,
+    RowsRead,
+    RowsWanted,
+)
 from bankd.core.ledger.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.types import TransferStatus
 
@@ -16,12 +26,13 @@ OK = TransferStatus.COMMITTED_OK
 
 @attrs.define(eq=False)
 class Files:
-    """All rows that were ever filed. `rows_of` often names the `extra_rows` besides those that it must name."""
+    """All rows that were ever filed. New ids are often in doubt, and a look-up often brings the `extra_rows` besides those that it must."""
 
     file_rows: int = 8
     extra_rows: tuple[int, ...] = (0, 5)
     transfers: list[FiledTransfer] = attrs.field(factory=list)
     balances: list[tuple[int, int]] = attrs.field(factory=list)  # of source and target after each
+    requests: list[tuple[str, RecordedRequest]] = attrs.field(factory=list)
     read: int = 0  # how often the ledger asked
 
     def take(self, state):
@@ -39,26 +50,41 @@ class Files:
                 self.transfers.append(transfer)
                 self.balances.append(tuple(after))
             assert (self.transfers[row], self.balances[row]) == (transfer, tuple(after)), "files differ"
-        return self.filed(state.head.transfers // self.file_rows)
+        for row in range(state.first_request, state.head.requests // self.file_rows * self.file_rows):
+            rows = state.request_rows(row, row + 1)
+            request = RecordedRequest(rows.accounts[0], rows.initial_balances[0], rows.answers[0], rows.indexes[0])
+            if row == len(self.requests):
+                self.requests.append((rows.ids[0], request))
+            assert self.requests[row] == (rows.ids[0], request), "files differ"
+        return self.filed(state.head.transfers // self.file_rows, state.head.requests // self.file_rows)
 
-    def filed(self, files):
-        listed = tuple([HistoryFile(bytes([number]) * 16, 100 + number) for number in range(files)])
-        return Filed(files * self.file_rows, listed, FiledIds(self, files * self.file_rows)) if files else None
-
-    def rows_of(self, ids, originals=()):
-        wanted = {*ids, *originals}
-        found = set(self.extra_rows if len(wanted) % 3 else ())
-        for row, transfer in enumerate(self.transfers):
-            record = transfer.record
-            if record.tx_id in wanted or (record.status is OK and record.reverses in originals):
-                found.add(row)
-        return sorted(row for row in found if row < len(self.transfers))
+    def filed(self, files, request_files=0):
+        listed = [HistoryFile(bytes([number]) * 16, 100 + number, number) for number in range(files)]
+        listed += [HistoryFile(bytes(16), 50, number, RowKind.REQUESTS) for number in range(request_files)]
+        ids, request_ids = (
+            FiledIds(lambda: {transfer.record.tx_id for transfer in self.transfers}, bool(self.extra_rows)),
+            FiledIds(lambda: {request_id for request_id, _ in self.requests}, bool(self.extra_rows)),
+        )
+        filed = Filed(files * self.file_rows, tuple(listed), ids, request_files * self.file_rows, request_ids)
+        return filed if listed else None
 
     def answer(self, wanted):
         self.read += 1
-        if isinstance(wanted, RowsWanted):
-            return {row: self.transfers[row] for row in wanted.rows}
-        return self._page(wanted)
+        return self._rows(wanted) if isinstance(wanted, RowsWanted) else self._page(wanted)
+
+    def _rows(self, wanted):
+        transfers, returned = {}, {}
+        for row, transfer in enumerate(self.transfers[: wanted.filed.rows]):
+            record = transfer.record
+            reverses = record.status is OK and record.reverses in wanted.ids
+            is_extra = row in self.extra_rows and len(wanted.ids) % 3
+            if record.tx_id in wanted.ids or is_extra or (reverses and wanted.entry is None):
+                transfers[row] = transfer
+            if reverses:
+                amount, count = returned.get(record.reverses, (0, 0))
+                returned[record.reverses] = amount + record.amount, count + 1
+        requests = {id_: one for id_, one in self.requests[: wanted.filed.requests] if id_ in wanted.request_ids}
+        return RowsRead(wanted, transfers, returned, requests)
 
     def _page(self, wanted: PageWanted):
         """Read every row from the first one on, so that nothing can be wrong."""
@@ -133,22 +159,14 @@ def filed_transfer(rows, entries):
 
 @attrs.frozen(eq=False)
 class FiledIds:
-    """What a ledger sees of the first rows. `rows`: how many these are."""
+    """`recorded` returns the ids in files, also in those that the ledger does not know yet."""
 
-    files: Files
-    rows: int
+    recorded: object
+    errs: bool
 
-    def rows_of(self, ids, originals=()):
-        return self.files.rows_of(ids, originals)
-
-    def returned(self, originals):
-        found = {}
-        for transfer in self.files.transfers[: self.rows]:
-            record = transfer.record
-            if record.status is OK and record.reverses in originals:
-                amount, count = found.get(record.reverses, (0, 0))
-                found[record.reverses] = amount + record.amount, count + 1
-        return found
+    def in_doubt(self, ids):
+        recorded = self.recorded()
+        return [id_ for id_ in ids if id_ in recorded or (self.errs and sum(map(ord, id_)) % 3 == 0)]
 
 
 @attrs.define(eq=False)
@@ -195,5 +213,6 @@ class FiledLedger:
 
     def blocks(self):
         """A snapshot after the last call of `file`."""
-        filed = self.files.filed(self.ledger.transfer_count // self.files.file_rows)
-        return filed, list(self.ledger.freeze().blocks(0 if filed is None else filed.rows))
+        counts = self.ledger.transfer_count, self.ledger.request_count
+        filed = self.files.filed(*[count // self.files.file_rows for count in counts])
+        return filed, list(self.ledger.freeze().blocks(filed))

@@ -74,7 +74,7 @@ class Traffic:
 
 @attrs.define(eq=False)
 class RepeatedTraffic(Traffic):
-    """Besides, whole batches are sent again, and some transfers are returned in many parts."""
+    """Besides, whole batches are sent again, some transfers are returned in many parts, and accounts are opened again."""
 
     batches: list = attrs.field(factory=list)
 
@@ -83,6 +83,9 @@ class RepeatedTraffic(Traffic):
         self.batches.append(commands[-1])
         if self.random.random() < 0.2:
             commands.insert(0, self.random.choice(self.batches))
+        account, request = self.random.choice(ACCOUNTS), self.random.randrange(len(self.batches))
+        for request_id in (f"r{len(self.batches)}", f"r{request}"):  # a new request; a repeat, or a conflict
+            commands.append(create(account, 9, request_id))
         large = [row for row in self.sent if row[3] > 30 and not row[6]]
         if large:
             original, source, target, *_ = self.random.choice(large[::8])
@@ -150,6 +153,7 @@ def compare(files, seed, entries=60):
             assert filed.ledger.blocks()[1] == blocks
     assert files.read > 50
     assert filed.ledger.ledger.freeze().first_row > 100
+    assert filed.ledger.ledger.freeze().first_request >= 24
     records = [plain.status(tx_id) for tx_id, *_ in traffic.sent]
     assert [filed.status(tx_id) for tx_id, *_ in traffic.sent] == records
     assert any(record and len(record.reversals) == transfers.REVERSALS_MAX for record in records)

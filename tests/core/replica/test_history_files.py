@@ -18,7 +18,7 @@ from bankd.core.replica.events import (
     SnapshotReceived,
     SnapshotSealed,
 )
-from bankd.core.replica.snapshot_policy import SnapshotPolicy
+from bankd.core.replica.snapshot_policy import Counts, SnapshotPolicy
 from bankd.errors import Refusal
 from bankd.types import LINEARIZABLE, Stale
 from tests.core.ledger.bank import restored
@@ -310,8 +310,8 @@ def test_an_entry_whose_rows_cannot_be_read_waits_and_is_tried_again(group):
     assert not group.replicas[N1].is_stuck
 
 
-def test_nothing_leaves_the_memory_while_an_entry_waits_that_may_need_it(monkeypatch):
-    """Otherwise the entry asks for more rows each time, until everything has left."""
+def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch):  # K3
+    """Their transfers leave the memory, and the first answer knew nothing of them."""
     monkeypatch.setattr(core, "FORGET_ROWS", 1)
     group = with_history(N1)
     for number in range(FILED):
@@ -320,14 +320,30 @@ def test_nothing_leaves_the_memory_while_an_entry_waits_that_may_need_it(monkeyp
     due = group.snapshots_due[N1][-1]
     group.write(N1, "again", transfer("t3", "a", "b", 1))
     group.settle()
-    first_row = group.replicas[N1].ledger.freeze().first_row
+    group.write(N1, "newer", transfer("u3", "a", "b", 1))
     group.step(N1, SnapshotSealed(SnapshotRef(due.index, due.term, 100, b"e" * 16), 0, group.files.take(due.state)))
-    assert not group.carry_out(N1).more, "nothing to do until the rows come"
-    assert group.replicas[N1].ledger.freeze().first_row == first_row
-    group.bring()
     while group.carry_out(N1).more:
         pass
-    assert group.replicas[N1].ledger.freeze().first_row == first_row + FILED
+    assert group.replicas[N1].ledger.freeze().first_row == 2 * FILED
+    asked = []
+    while group.wanted:
+        asked += [(wanted.ids, wanted.filed.rows) for _, wanted in group.wanted]
+        group.bring()
+    assert asked == [(("t3",), FILED), (("t3",), 2 * FILED), (("u3",), 2 * FILED)]
+    assert [group.answers[name].details[0].repeated for name in ("again", "newer")] == [True, True]
+
+
+@pytest.mark.parametrize(("counts", "accounts", "is_due"), [
+    (Counts(7, 127, 63), 0, False),
+    (Counts(7, 128, 63), 63, True),
+    (Counts(7, 127, 64), 63, True),
+    (Counts(8, 127, 63), 63, True),
+    (Counts(7, 128, 63), 128, False),
+    (Counts(7, 192, 63), 128, True),
+])  # fmt: skip
+def test_a_snapshot_is_due_with_each_history_file_unless_there_are_more_accounts(counts, accounts, is_due):
+    policy = SnapshotPolicy(rows=64)
+    assert policy.is_due(policy.next_marks(Counts(6, 100, 60)), counts, accounts) is is_due
 
 
 def test_the_same_rows_are_read_once_for_several_callers(group):

@@ -81,6 +81,14 @@ def test_old_transfers_leave_the_memory_after_the_raise_of_the_version_and_stay_
         assert isinstance(ledger.read(ListTransfers(A)), PageWanted)
 
 
+def test_the_raise_and_each_later_file_bring_a_snapshot_whatever_the_settings_say() -> None:  # B1
+    upgrades = [Upgrade((3 + place) * S, 100 * MS, node) for place, node in enumerate(NODES)]
+    begins = with_files(*upgrades, RaiseVersion(7 * S, 2 * S), upgraded=frozenset())
+    product, limits = attrs.evolve(begins.product, snapshot_every=10**6), Limits(history_file_rows=48, snapshot_rows=48)
+    cluster, _ = run(attrs.evolve(begins, product=product, limits=limits))
+    assert [ledger.freeze().first_row for ledger in ledgers(cluster)] == [48] * 3
+
+
 @pytest.mark.parametrize("power", [False, True])
 def test_a_crash_in_any_operation_on_history_files_loses_nothing(power: bool) -> None:
     crashes = [Crash((3 + number) * S, 200 * MS, N2, power, 7 * number + 1) for number in range(6)]
@@ -117,6 +125,6 @@ def test_a_node_with_other_files_or_without_its_files_is_found() -> None:
         judges._snapshots._history.listed(judges._cluster.nodes[N1], files)
 
     with pytest.raises(Violation, match="S3"):
-        show((HistoryFile(b"x" * 16, 100), *filed.files[1:]))
+        show((HistoryFile(b"x" * 16, 100, 0), *filed.files[1:]))
     with pytest.raises(Violation, match="D1"):
-        show((*filed.files, HistoryFile(b"x" * 16, 100)))
+        show((*filed.files, HistoryFile(b"x" * 16, 100, 99)))

@@ -81,6 +81,7 @@ class Bank:
         self.transfers: dict[TxId, TransferRecord] = {}
         self._reversals: dict[TxId, list[TxId]] = {}  # by the transfer that they reversed
         self.commands_bytes = [0]  # by index: in all entries up to there
+        self.counts = [(0, 0, 0)]  # by index: recorded transfers and requests, and accounts
         self._configurations: list[
             tuple[LogIndex, bytes, bytes]
         ] = []  # as it was written, and with the cluster version
@@ -96,8 +97,11 @@ class Bank:
         self.commands_bytes.append(self.commands_bytes[-1] + size)
         if entry.type is EntryType.CONFIG:
             self._configurations.append((entry.index, entry.body, self._with_version(entry.body)))
-        if entry.type is not EntryType.COMMANDS:
-            return
+        if entry.type is EntryType.COMMANDS:
+            self._apply_commands(entry)
+        self.counts.append((len(self.transfers), len(self._requests), len(self.accounts) - 1))
+
+    def _apply_commands(self, entry: Entry) -> None:
         batch = decode_batch(entry.body)
         if batch.time_ns <= self.time_ns:
             raise Violation("K15", f"entry {entry.index} is stamped {batch.time_ns}, not after {self.time_ns}")

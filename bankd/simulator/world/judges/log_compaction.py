@@ -1,6 +1,6 @@
 """B1: snapshots keep the log bounded, in memory and on disk.
 
-- A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry. It begins elsewhere only if
+- A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry; the rows of history files make milestones, too. It begins elsewhere only if
   the newest one is damaged. Milestones are the same for all nodes, so all nodes have the same snapshots, and another leader can
   continue to send one.
 - A node makes one snapshot at a time. The next one waits until the transfers in the last one's history files have left the memory. If it reaches several milestones meanwhile, the newest one follows, and the others are
@@ -21,10 +21,13 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.filed import RowKind
 from bankd.core.raft.messages import AppendResponse, SnapshotRequest
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects
 from bankd.core.replica.events import ChunkRead, Event, Received, SnapshotFailed, SnapshotReceived, SnapshotSealed
+from bankd.core.replica.snapshot_policy import ENTRY_ROWS
+from bankd.core.versions import HISTORY_SINCE
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.judges.bank import Bank
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
@@ -69,6 +72,8 @@ class LogCompaction:
         operations_ns = HISTORY_FILE_OPERATIONS * (plan.disk.write_ns_max + plan.disk.sync_ns_max)
         self._history_file_ns = HISTORY_FILE_STEPS_NS + operations_ns
         self._history_file_rows = plan.limits.history_file_rows
+        self._snapshot_rows = plan.limits.snapshot_rows
+        self._file_milestones = [0]  # by index: how many up to there
         self._heard_ns_max = HEARD_ELECTION_TIMEOUTS * product.election_timeout_ns
         self._heartbeat_ns = product.heartbeat_ns
         self._processes: dict[NodeId, ProcessSnapshots] = {}
@@ -105,6 +110,9 @@ class LogCompaction:
             process.in_progress, process.begun_ns = effects.snapshot_due.index, self._cluster.now_ns
             state = effects.snapshot_due.state
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
+            new_files += (state.head.requests - state.first_request) // RowKind.REQUESTS.file_rows(
+                self._history_file_rows
+            )
             process.taking_ns_max = self._taking_ns_max + new_files * self._history_file_ns
             process.milestones = self._milestones(process.in_progress)
         wrong = wrong or self._check_pace(node, process, is_forgetting=replica.snapshots.can_forget)
@@ -114,7 +122,21 @@ class LogCompaction:
     def _milestones(self, index: LogIndex) -> int:
         """The number of milestones up to there. Each entry is a part of the way to the next one, and so are its bytes."""
         entries, size_bytes = index, self._bank.commands_bytes[index]
-        return (entries * self._bytes_max + size_bytes * self._entries_max) // (self._entries_max * self._bytes_max)
+        way = entries * self._bytes_max + size_bytes * self._entries_max
+        while len(self._file_milestones) <= index:
+            self._file_milestones.append(self._file_milestones[-1] + self._passes_step(len(self._file_milestones)))
+        return way // (self._entries_max * self._bytes_max) + self._file_milestones[index]
+
+    def _passes_step(self, index: int) -> bool:
+        """Whether an entry brings the entries, transfers or requests of a cluster with history files to a multiple of their step."""
+        rows, times = self._snapshot_rows, self._bank.counts[index][2] // self._snapshot_rows + 1
+        before, after = (self._counts(LogIndex(at)) for at in (index - 1, index))
+        steps = max(1, rows // ENTRY_ROWS) * times, rows * times, rows * times
+        return any(now // step > then // step for then, now, step in zip(before, after, steps, strict=True))
+
+    def _counts(self, index: LogIndex) -> tuple[int, int, int]:
+        has_files = index > 0 and self._cluster.chain.configuration_at(index).members.version >= HISTORY_SINCE
+        return (index, *self._bank.counts[index][:2]) if has_files else (0, 0, 0)
 
     def _check_begun(self, process: ProcessSnapshots, events: Sequence[Event], index: LogIndex) -> str | None:
         if process.in_progress is not None:

@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.filed import HistoryFile
 from bankd.core.raft.messages import Configuration, Entry, HardState, SnapshotRef
 from bankd.core.raft.ready import Persist
 from bankd.core.versions import CLUSTER_VERSION_FIRST
@@ -81,7 +82,7 @@ class NodeRecord:
     copied: bool = False  # it is refilling because its directory may be an older copy
     refilled: bool = False  # it reported that a leader has refilled it
     read_history_file: Callable[[str], bytes | None] = lambda name: None  # what is durable of it
-    history_files: int = 0  # that it relies on
+    history_files: set[HistoryFile] = attrs.field(factory=set)  # that it relies on
     lost: tuple[DiskContent, ...] = ()  # what it had before each loss, since it last counted
 
     @property

@@ -58,7 +58,7 @@ class Snapshots:
     def state_restored(self, node: NodeRecord, replica: Replica, found: StartupState) -> None:
         """A process has its first state."""
         restored = found.restored
-        node.read_history_file, node.history_files = found.read_history_file, 0
+        node.read_history_file, node.history_files = found.read_history_file, set()
         self._list_files(node, replica.ledger)
         if restored is not None:
             self._check_committed(node, _place(restored))

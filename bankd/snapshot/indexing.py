@@ -1,0 +1,243 @@
+"""Keep the id index of a node (storage/id_index.py): add history files to it, merge its segments, and make damaged ones again.
+
+Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a start; one call waits for
+another. `tidy` replaces segments that are there already. So a merge that takes a minute delays no snapshot.
+
+A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it replaces are deleted later. So
+after a crash there may be too many, and a start takes the longest ones that fit its files.
+
+If the disk has no room, the segment of a single file stays in memory, and a merge is left for later.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import groupby, takewhile
+from typing import Final
+
+from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
+from bankd.core.ledger.state_blocks import ROWS_MAX
+from bankd.errors import DiskFull
+from bankd.snapshot.history_reads import Readers
+from bankd.snapshot.jobs import Work, blocking
+from bankd.storage.history_format import HistoryBlock
+from bankd.storage.history_store import HistoryStore
+from bankd.storage.id_index import IdIndex, filter_bits, merges
+from bankd.storage.id_segment import (
+    BytesFile,
+    Contents,
+    Segment,
+    SegmentUnusable,
+    Source,
+    encode_segment,
+    names_from,
+    parts_of,
+)
+from bankd.storage.id_table import TableBuilder
+from bankd.storage.snapshot_format import damaged
+from bankd.types import Report, no_report
+
+BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte
+HASHED_BLOCKS_STEP: Final = 8  # some 5 ms
+
+_ADDING: Final = "indexing"  # temporary names
+_TIDYING: Final = "merging"
+
+
+class Indexer:
+    """The indexes of both kinds of rows. `store` keeps their segments, and `readers` has the history files.
+
+    All work raises SnapshotDamaged and HistoryUnreadable for a history file that it needs, and DiskFailed.
+    """
+
+    def __init__(self, store: HistoryStore, readers: Readers | None = None) -> None:
+        self._store = store
+        self._readers = readers or store
+        self._indexes = {kind: IdIndex() for kind in RowKind}
+        self._is_adding = False
+
+    # Adding
+
+    def add(
+        self,
+        files: Sequence[HistoryFile],
+        report: Report = no_report,
+        collected: Mapping[HistoryFile, TableBuilder] | None = None,
+    ) -> Work[Filed | None]:
+        """Index all files that a snapshot lists, and return them for its ledger. `collected`: ids that need not be read."""
+        while self._is_adding:
+            yield None
+        self._is_adding = True
+        try:
+            for kind in RowKind:
+                yield from self._add(kind, of_kind(files, kind), report, collected or {})
+        finally:
+            self._is_adding = False
+        if not files:
+            return None
+        ids, request_ids = self._indexes[RowKind.TRANSFERS], self._indexes[RowKind.REQUESTS]
+        rows, requests = (self._indexes[kind].rows_in(len(of_kind(files, kind))) for kind in RowKind)
+        return Filed(rows, tuple(files), ids, requests, request_ids)
+
+    def _add(
+        self, kind: RowKind, files: Sequence[HistoryFile], report: Report, collected: Mapping[HistoryFile, TableBuilder]
+    ) -> Work[None]:
+        index = self._indexes[kind]
+        if not _fits(index.files, files):
+            # One of two states is wrong, and will be replaced. Until then its ledger keeps the index that it has.
+            index = self._indexes[kind] = IdIndex(tuple(takewhile(lambda one: _fits(one.contents.files, files), index.segments)))  # fmt: skip
+        number, end_row, added = len(index.files), index.end_row, list[Segment]()
+        if number >= len(files):
+            return
+        names = yield from blocking(self._store.segment_names)
+        while number < len(files):
+            file = files[number]
+            segment = yield from blocking(partial(self._open_stored, names_from(file, names), file, files))
+            if segment is None:
+                segment = yield from self._make(file, end_row, _ADDING, collected.get(file))
+            added.append(segment)
+            number, end_row = segment.contents.files[-1].number + 1, segment.contents.end_row
+            if not collected:
+                report("history files indexed", min(number, len(files)), len(files))
+        loaded = yield from self._merge_and_load(added, _ADDING)
+        yield from blocking(partial(index.append, loaded))
+
+    def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
+        """Return the first of these segments that has the ids of the right files and a sound filter. Its buckets are checked when they are read."""
+        for name in names:
+            with suppress(SegmentUnusable):
+                segment = Segment(partial(self._store.open_segment, name), first.kind, first.number)
+                if segment.contents.name == name and _fits(segment.contents.files, files):
+                    segment.load_filter()
+                    return segment
+        return None
+
+    def _make(
+        self, file: HistoryFile, first_row: int, draft_name: str, collected: TableBuilder | None = None
+    ) -> Work[Segment]:
+        """Make the segment of one file."""
+        builder = collected or (yield from self._collect(file, first_row))
+        table = yield from blocking(builder.table)
+        records = len(table.ids) + len(table.reversals)
+        contents = Contents((file,), first_row, builder.end_row, records, builder.greatest)
+        with suppress(DiskFull, SegmentUnusable):
+            return (yield from self._write(contents, [table], draft_name))
+        data = yield from blocking(lambda: b"".join(encode_segment(contents, [table], filter_bits([file]))))
+        return Segment(partial(BytesFile, data), file.kind, file.number)
+
+    def _collect(self, file: HistoryFile, first_row: int) -> Work[TableBuilder]:
+        reader = yield from blocking(lambda: self._readers.reader(file))
+        if reader.first_row != first_row:
+            raise damaged(reader.path, 0, f"rows from {first_row} on, not {reader.first_row}")
+        builder = TableBuilder(first_row)
+        for row in range(first_row, reader.end_row, BLOCKS_STEP * ROWS_MAX):
+            blocks = yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))
+            for count, block in enumerate(blocks, 1):
+                rows = block.rows() if isinstance(block, HistoryBlock) and len(block.reverses.places) else None
+                builder.add(block.ids.values(), rows)  # decoding the other columns would take half as long again
+                if count % HASHED_BLOCKS_STEP == 0:
+                    yield None
+        return builder
+
+    def _merge_and_load(self, segments: Sequence[Segment], draft_name: str) -> Work[list[Segment]]:
+        """Merge the segments that were just made before their filters are loaded: those of single files would take three times the memory."""
+        merged = list[Segment]()
+        for is_new, following in groupby(segments, lambda segment: segment.filter is None):
+            for group in merges([*following]):
+                if is_new and len(group) > 1:
+                    with suppress(DiskFull, SegmentUnusable):
+                        group = [(yield from self._merge(group, draft_name))]
+                merged += group
+        yield from blocking(partial(_load_filters, merged))
+        return merged
+
+    def _merge(self, segments: Sequence[Segment], draft_name: str) -> Work[Segment]:
+        return self._write(Contents.joined([segment.contents for segment in segments]), segments, draft_name)
+
+    def _write(self, contents: Contents, sources: Sequence[Source], draft_name: str) -> Work[Segment]:
+        """Write a segment, a part in each step. Raises DiskFull and SegmentUnusable: nothing of it is used."""
+        draft = yield from blocking(lambda: self._store.create(draft_name))
+        parts, first = encode_segment(contents, sources, filter_bits(contents.files)), contents.files[0]
+
+        def publish() -> Segment:
+            draft.append_in_pieces(next(parts))
+            draft.publish(contents.name)
+            return Segment(partial(self._store.open_segment, contents.name), first.kind, first.number)
+
+        try:
+            for _ in range(parts_of(contents.records)):
+                yield from blocking(lambda: draft.append_in_pieces(next(parts)))
+            return (yield from blocking(publish))
+        except (DiskFull, SegmentUnusable):
+            yield from blocking(draft.abandon)
+            raise
+
+    # Tidying
+
+    def tidy(self, listed: Sequence[HistoryFile]) -> Work[None]:
+        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are not used.
+
+        Raises SegmentUnusable: a merge found a damaged one, which the next call makes again.
+        """
+        for kind, index in [*self._indexes.items()]:
+            for segment in [segment for segment in index.segments if segment.has_failed]:
+                yield from self._repair(index, segment)
+            count = len(of_kind(listed, kind))
+            for group in merges([segment for segment in index.segments if segment.contents.files[-1].number < count]):
+                if len(group) > 1:
+                    with suppress(DiskFull):
+                        merged = yield from self._merge(group, _TIDYING)
+                        yield from blocking(partial(_replace, index, group, [merged]))
+        yield from blocking(self._delete_unused)
+
+    def _repair(self, index: IdIndex, segment: Segment) -> Work[None]:
+        """Make a segment again, unless it can be read now: perhaps the process had too many open files."""
+        contents = segment.contents
+        segment.has_failed = False
+        with suppress(SegmentUnusable):
+            for number in range(len(contents.files)):
+                yield from blocking(partial(segment.part, number, len(contents.files)))
+            yield from blocking(partial(_load_filters, [segment]))
+        if not segment.has_failed:
+            return
+        made, end_row = list[Segment](), contents.first_row
+        for file in contents.files:
+            made.append((yield from self._make(file, end_row, _TIDYING)))
+            end_row = made[-1].contents.end_row
+        loaded = yield from self._merge_and_load(made, _TIDYING)
+        yield from blocking(partial(index.replace, [segment], loaded))
+
+    def _delete_unused(self) -> None:
+        if not self._is_adding:  # it may have made or found segments that are in no index yet
+            used = {segment.contents.name for segment in self._segments()}
+            self._store.delete_segments([name for name in self._store.segment_names() if name not in used])
+
+    def check(self, file: HistoryFile) -> None:
+        """Read as much of the index as one history file adds; for all files, that is all of it. Blocks. Raises SegmentUnusable."""
+        for segment in self._segments():
+            files = segment.contents.files
+            if file in files:
+                segment.part(files.index(file), len(files))
+
+    def _segments(self) -> Iterator[Segment]:
+        return (segment for index in self._indexes.values() for segment in index.segments)
+
+
+def _fits(indexed: Sequence[HistoryFile], files: Sequence[HistoryFile]) -> bool:
+    """Whether indexed files are the same as all those of their kind that a snapshot lists, as far as it has any with their numbers."""
+    return all(file == files[file.number] for file in indexed if file.number < len(files))
+
+
+def _replace(index: IdIndex, old: Sequence[Segment], new: Sequence[Segment]) -> None:
+    """Free the old filters first: both at once may take 150 MB more. Meanwhile ids are in doubt, which costs look-ups and nothing else."""
+    index.replace(old, new)
+    for segment in old:
+        segment.filter = None
+    _load_filters(new)
+
+
+def _load_filters(segments: Sequence[Segment]) -> None:
+    for segment in segments:
+        if segment.filter is None:
+            with suppress(SegmentUnusable):  # it works without, until `tidy` makes it again
+                segment.load_filter()
