@@ -1,0 +1,1 @@
+"""What a long history costs, beside a cluster that has none."""

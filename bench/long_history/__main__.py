@@ -1,0 +1,170 @@
+"""`python -m bench.long_history` sends ten million transfers to a cluster; with `--generated` it restores a hundred million that a script has made.
+
+Then this cluster and a new one get the same work in turn, as many transfers at a time as a history file has. So each turn has a snapshot, a new file
+and the merges of the id index that are due, and a machine that changes its speed does so for both.
+"""
+
+import argparse
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from bankd.client import BankClient
+from bankd.core.ledger.filed import FILE_ROWS
+from bankd.demo.local_cluster import LocalCluster
+from bankd.storage.file_names import HISTORY, IDS_SUFFIX, SNAPSHOTS
+from bench import page, workloads
+from bench.long_history.generated import write_backup
+from bench.long_history.load import ACCOUNTS, Bank
+from bench.table import markdown, number
+from tests.compatibility.program import unpack
+
+MILLION: Final = 1_000_000
+BATCH_FILES: Final = 6  # for each kind of ids
+SINGLE_FILES: Final = 2
+
+Rows = list[list[str]]
+Prepare = Callable[[LocalCluster], None]
+
+
+async def measure(millions: int, *, generated: bool) -> str:
+    files = -(-millions * MILLION // FILE_ROWS)
+    async with AsyncExitStack() as stack:
+        long = await stack.enter_async_context(_bank(partial(_restore, files) if generated else None))
+        if not generated:
+            await workloads.open_accounts(long.client, ACCOUNTS)
+            for done in range(1, millions + 1):
+                print(f"{done} million, at {(await long.batches(rows=MILLION)).per_second:,.0f}/s", file=sys.stderr)
+        new = await stack.enter_async_context(_bank())
+        await workloads.open_accounts(new.client, ACCOUNTS)
+        rows = await _compare(new, long)
+        if not generated:
+            rows += await _compare_with_released(new)
+        rows += _sizes(long, (await long.status()).transfers)
+        rows.append(["a new node has everything after (s)", "", number(await long.join_s()), ""])
+        rows.append(
+            ["most anonymous memory of a node (MB)", *[number(one.memory_max / 1e6) for one in (new, long)], ""]
+        )
+    return markdown(["", "a new cluster", f"after {millions} million transfers", "ratio"], rows)
+
+
+@asynccontextmanager
+async def _bank(prepare: Prepare | None = None) -> AsyncIterator[Bank]:
+    with workloads.started_cluster(prepare) as cluster:
+        async with (
+            BankClient(cluster.endpoints, timeout_s=workloads.CALL_S_MAX) as client,
+            trio.open_nursery() as tasks,
+        ):
+            bank = Bank(cluster, client)
+            tasks.start_soon(bank.watch_memory)
+            yield bank
+            tasks.cancel_scope.cancel()
+
+
+def _restore(files: int, cluster: LocalCluster) -> None:
+    folder = cluster.directory / "backup"
+    folder.mkdir()
+    restore = [sys.executable, "-m", "bankd", "restore", write_backup(folder, files, ACCOUNTS)]
+    runs = [subprocess.Popen([*restore, node.config_path], stdout=sys.stderr) for node in cluster.nodes.values()]
+    if {run.wait() for run in runs} != {0}:
+        raise RuntimeError("the generated backup was not restored")
+    shutil.rmtree(folder)
+
+
+async def _compare(*banks: Bank) -> Rows:
+    rows = Rows()
+
+    async def add_restart(after: str) -> None:
+        seconds = [number(await bank.restart_s()) for bank in banks]
+        rows.append([f"a killed node answers again, after {after} (s)", *seconds, ""])
+
+    for bank in banks:
+        await bank.go_to_end_of_file()
+    rates = await _in_turn(banks, Bank.batches, BATCH_FILES)
+    rows.append(_row("batches of 1,000 (/s)", [rate.per_second for rate in rates]))
+    rates = await _in_turn(banks, partial(Bank.batches, random_ids=True), BATCH_FILES)
+    rows.append(_row("the same with random ids (/s)", [rate.per_second for rate in rates]))
+    await add_restart("batches")
+    rates = await _in_turn(banks, Bank.singles, SINGLE_FILES)
+    rows.append(_row("single transfers, 64 callers (/s)", [rate.per_second for rate in rates]))
+    rows.append(_row("their p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
+    await add_restart("64 callers")
+    await banks[-1].lone_transfers()
+    rows.append(["a killed node answers again, after one caller (s)", "", number(await banks[-1].restart_s()), ""])
+    return rows
+
+
+async def _compare_with_released(new: Bank) -> Rows:
+    """Version 0.1.0 has no history files, and begins without any transfer."""
+    with tempfile.TemporaryDirectory() as sources:
+
+        def use_released(cluster: LocalCluster) -> None:
+            prefix = unpack(Path(sources)).prefix
+            for node in cluster.nodes.values():
+                node.prefix = prefix
+
+        async with _bank(use_released) as released:
+            await workloads.open_accounts(released.client, ACCOUNTS)
+            before, now = await _in_turn((released, new), Bank.batches, BATCH_FILES)
+    cells = f"{number(now.per_second)} to {number(before.per_second)}", "", number(now.per_second / before.per_second)
+    return [["batches of 1,000, beside version 0.1.0 (/s)", *cells]]
+
+
+async def _in_turn(
+    banks: Sequence[Bank], load: Callable[[Bank], Awaitable[workloads.Rate]], files: int
+) -> list[workloads.Rate]:
+    """Return for each bank what all its turns did together. Each goes first equally often."""
+    turns: dict[Bank, list[workloads.Rate]] = {bank: [] for bank in banks}
+    for turn in range(files):
+        for bank in banks[:: -1 if turn % 2 else 1]:
+            turns[bank].append(await load(bank))
+    print(*[[round(rate.per_second) for rate in rates] for rates in turns.values()], file=sys.stderr)
+    return [
+        workloads.Rate(
+            sum(rate.done for rate in rates),
+            sum(rate.seconds for rate in rates),
+            sorted(latency for rate in rates for latency in rate.latencies_s),
+        )
+        for rates in turns.values()
+    ]
+
+
+def _row(name: str, values: Sequence[float]) -> list[str]:
+    return [name, *map(number, values), number(values[1] / values[0])]
+
+
+def _sizes(bank: Bank, transfers: int) -> Rows:
+    directory = bank.cluster.directory / next(iter(bank.cluster.nodes))
+    files = {path: path.stat().st_size for path in (directory / HISTORY).iterdir()}
+    index = sum(size for path, size in files.items() if path.suffix == IDS_SUFFIX)
+    filed = transfers // FILE_ROWS * FILE_ROWS
+    each = f"{number((sum(files.values()) - index) / filed)} + {number(index / filed)}"
+    snapshot = max(path.stat().st_size for path in (directory / SNAPSHOTS).iterdir())
+    return [
+        ["disk for a transfer, in files + in the index (bytes)", "", each, ""],
+        ["a snapshot without its history files (MB)", "", number(snapshot / 1e6), ""],
+    ]
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m bench.long_history")
+    parser.add_argument("--generated", action="store_true", help="restore the history; 100 million take 25 GB of disk")
+    parser.add_argument("--millions", type=int, help="how many million transfers it has (10; generated: 100)")
+    page.add_option(parser)
+    options = parser.parse_args(argv)
+    millions = options.millions or (100 if options.generated else 10)
+    text = trio.run(partial(measure, millions, generated=options.generated))
+    page.publish(options.page, "python -m bench.long_history" + " --generated" * options.generated, text)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
