@@ -38,6 +38,8 @@ SCHEMA: Final = Path(__file__).with_name("schema.sql")
 STANDBYS: Final = ("standby1", "standby2")
 CALLERS: Final = 64
 BATCH_CALLERS: Final = 4
+# Among few accounts, each batch locks all of them until it commits. A second caller inserts its transfers meanwhile; more callers only wait.
+CONTENDED_BATCH_CALLERS: Final = 2
 WARM_UP_S: Final = 1
 PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
 
@@ -88,8 +90,8 @@ class Postgres:
             "processes": self._processes,
             "batches": partial(self._batches, "transfer_set", self._accounts),
             "batches-each": partial(self._batches, "transfer_each", self._accounts),
-            "batches-1000": partial(self._batches, "transfer_set", 1000),
-            "batches-1000-each": partial(self._batches, "transfer_each", 1000),
+            "batches-1000": partial(self._batches, "transfer_set", 1000, senders=CONTENDED_BATCH_CALLERS),
+            "batches-1000-each": partial(self._batches, "transfer_each", 1000, senders=CONTENDED_BATCH_CALLERS),
             "history": partial(self._batches, "transfer_set", self._accounts),
             "reads": partial(self._pgbench, READ),
         }
@@ -144,11 +146,11 @@ class Postgres:
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
     def record(self, transfers: int) -> None:
-        with self._connections() as connections:
+        with self._connections(BATCH_CALLERS) as connections:
             self._send(connections, "transfer_set", self._accounts, lambda sent: sent * BATCH_CALLERS < transfers)
 
-    def _batches(self, function: str, accounts: int, seconds: int) -> Measured:
-        with self._connections() as connections:
+    def _batches(self, function: str, accounts: int, seconds: int, senders: int = BATCH_CALLERS) -> Measured:
+        with self._connections(senders) as connections:
             send = partial(self._send, connections, function, accounts)
             send(lambda sent: sent == 0)  # then each connection has its plans
             meter, began = Meter(self._cpu_s), time.perf_counter()
@@ -156,9 +158,9 @@ class Postgres:
             return meter.measured(done, done / (time.perf_counter() - began))
 
     @contextmanager
-    def _connections(self) -> Iterator[list[psycopg.Connection]]:
+    def _connections(self, senders: int) -> Iterator[list[psycopg.Connection]]:
         with ExitStack() as stack:
-            yield [stack.enter_context(self.connect()) for _ in range(BATCH_CALLERS)]
+            yield [stack.enter_context(self.connect()) for _ in range(senders)]
 
     def _send(
         self, connections: Sequence[psycopg.Connection], function: str, accounts: int, goes_on: Callable[[int], bool]

@@ -42,6 +42,7 @@ END $$;
 
 -- A batch as one set: each account changes once, by the sum of its transfers. That gives the same result if all ids are new and each
 -- account can pay all its debits before it is credited. Otherwise the transfers are made one after the other.
+-- A known id fails the plain INSERT: ON CONFLICT would look up each id once more, and log each row twice.
 -- Without hash and merge joins, accounts are locked in the order of `changes`, which is that of single transfers.
 CREATE FUNCTION transfer_set(ids uuid[], debited integer[], credited integer[], moved bigint[]) RETURNS boolean[] LANGUAGE plpgsql
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
@@ -49,8 +50,7 @@ DECLARE
     complete boolean;
 BEGIN
     WITH added AS (
-        INSERT INTO transfers SELECT *, true FROM unnest(ids, debited, credited, moved) ON CONFLICT (id) DO NOTHING
-        RETURNING source, target, amount
+        INSERT INTO transfers SELECT *, true FROM unnest(ids, debited, credited, moved) RETURNING source, target, amount
     ), changes AS (
         SELECT account, sum(debit)::bigint AS debits, sum(credit - debit)::bigint AS change
         FROM (SELECT source, amount, 0 FROM added UNION ALL SELECT target, 0, amount FROM added) AS sides (account, debit, credit)
@@ -59,11 +59,11 @@ BEGIN
     ), changed AS (
         UPDATE accounts SET balance = balance + change FROM changes WHERE id = account AND balance >= debits RETURNING 1
     )
-    SELECT (SELECT count(*) FROM added) = cardinality(ids) AND (SELECT count(*) FROM changed) = (SELECT count(*) FROM changes) INTO complete;
+    SELECT (SELECT count(*) FROM changed) = (SELECT count(*) FROM changes) INTO complete;
     IF complete THEN
         RETURN array_fill(true, ARRAY[cardinality(ids)]);
     END IF;
     RAISE EXCEPTION 'one by one';
-EXCEPTION WHEN raise_exception THEN
+EXCEPTION WHEN raise_exception OR unique_violation THEN
     RETURN transfer_each(ids, debited, credited, moved);
 END $$;
