@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import page
-from bench.peers import bank, etcd, plot, postgres
+from bench.peers import bank, etcd, goals, plot, postgres
 from bench.peers.comparison import OURS, ROWS, Comparison, Row
 from bench.peers.system import System, SystemFailed
 
@@ -113,6 +113,9 @@ def main(argv: Sequence[str] | None = None) -> int:
             compare(comparison, systems, [row for row in ROWS if row.needs_history], options.rounds, options.seconds)
     text = "\n\n".join([comparison.speed_table(), comparison.cpu_table(), "\n".join(described)])
     page.publish(options.page, "make bench-peers", text)
+    processors = len(os.sched_getaffinity(0))
+    tables = goals.goals_table(comparison), goals.allowance_table(comparison, processors)
+    page.publish(options.page, "make bench-peers, goals", "\n\n".join(tables))
     if options.page:
         options.page.with_suffix(".svg").write_text(plot.svg(comparison))
     return 0

@@ -61,7 +61,7 @@ class Bank:
     ) -> Measured:
         async def run() -> Measured:
             async with workloads.separate_clients(self._cluster.endpoints, 1) as [client]:
-                meter = self._meter()
+                meter = await trio.to_thread.run_sync(self._meter)
                 rate = await work(client, seconds=seconds, accounts=accounts or self._accounts)
                 return meter.measured(rate.done, rate.per_second)
 
@@ -69,7 +69,7 @@ class Bank:
 
     async def _connections(self, seconds: int) -> Measured:
         async with workloads.separate_clients(self._cluster.endpoints, CALLERS) as clients:
-            meter = self._meter()
+            meter = await trio.to_thread.run_sync(self._meter)
             rate = await workloads.transfers_of_each(clients, seconds=seconds, accounts=self._accounts)
             return meter.measured(rate.done, rate.per_second)
 
@@ -83,7 +83,9 @@ class Bank:
             return Measured(await workloads.failover_s(client, self._cluster) * 1e3)
 
     def _meter(self) -> Meter:
-        return Meter(self._cpu_s)
+        """Blocks while it asks which node leads: that changes with each failover."""
+        leader = self._cluster.nodes[self._cluster.wait_leader()]
+        return Meter(self._cpu_s, leader_cpu_s=partial(process_cpu_s, leader.pid))
 
     def _cpu_s(self) -> float:
         return sum(process_cpu_s(node.pid) for node in self._cluster.nodes.values())
