@@ -5,7 +5,7 @@ import statistics
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from bankd.demo.local_cluster import LocalCluster
 from bankd.types import NodeId
@@ -21,10 +21,13 @@ def process_cpu_s(pid: int) -> float:
 class CpuMeter:
     """What a cluster and its client, which is this process, use from now on."""
 
-    def __init__(self, cluster: LocalCluster, leader: NodeId) -> None:
-        followers = [node.pid for node_id, node in cluster.nodes.items() if node_id != leader]
-        self._pids = {"the leader": [cluster.nodes[leader].pid], "a follower": followers, "the client": [os.getpid()]}
+    def __init__(self, leader_pid: int, follower_pids: Sequence[int]) -> None:
+        self._pids = {"the leader": [leader_pid], "a follower": follower_pids, "the client": [os.getpid()]}
         self._before_s = self._now_s()
+
+    @classmethod
+    def of_cluster(cls, cluster: LocalCluster, leader: NodeId) -> Self:
+        return cls(cluster.nodes[leader].pid, [node.pid for name, node in cluster.nodes.items() if name != leader])
 
     def each_us(self, done: int) -> dict[str, float]:
         """Processor time of one of `done` operations, in microseconds: of the leader, a follower and the client."""

@@ -12,7 +12,7 @@ import os
 import socket
 import sys
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -40,6 +40,9 @@ TERM: Final = Term(1)
 OPENINGS: Final = LogIndex(1)  # the entry that opened the accounts, on every node
 LEADER: Final = NodeId("leader")
 FOLLOWER: Final = NodeId("follower")
+
+Send = Callable[[bytes], object]
+Call = tuple[Send, Frame, Write]  # with the way to answer it
 
 
 class Log:
@@ -82,6 +85,12 @@ def make_request(number: int) -> bytes:
     return encode_frame(FrameKind.REQUEST, Method.SUBMIT_TRANSFERS, number, body, deadline_ms=5000)
 
 
+def decode_call(send: Send, frame: Frame) -> Call:
+    request = decode_request(frame.method, frame.body)
+    assert isinstance(request, Write), f"no transfer: {request}"
+    return send, frame, request
+
+
 async def serve_leader(log: Log, connection: FrameConnection) -> None:
     """What a follower does. As a real one, it gathers entries and applies them together."""
     ledger, backlog = open_ledger(), list[Entry]()
@@ -106,33 +115,37 @@ class Leader:
         self._followers = followers
         self._ledger = open_ledger()
         self._index = OPENINGS
-        self._waiting: dict[LogIndex, tuple[FrameConnection, Frame, Write, TimeNs]] = {}
+        self._waiting: dict[LogIndex, tuple[Sequence[Call], TimeNs]] = {}
 
     async def serve_client(self, connection: FrameConnection) -> None:
         async for frame in connection.frames():
-            request = decode_request(frame.method, frame.body)
-            assert isinstance(request, Write), f"no transfer: {request}"
-            time_ns, before = TimeNs(time.time_ns()), self._index
-            self._index = index = LogIndex(before + 1)
-            body = encode_batch_head(time_ns, NEWEST_VERSIONS.now) + request.raw
-            entry = Entry(index, TERM, EntryType.COMMANDS, body)
-            self._waiting[index] = connection, frame, request, time_ns
-            append = AppendRequest(FOLLOWER, LEADER, TERM, before, TERM, before, (entry,))
-            data = encode_frame(FrameKind.ITEM, Method.RAFT, 0, encode_message(append))
-            for follower in self._followers:
-                follower.send(data)
-            self._log.append(entry)
+            self.propose([decode_call(connection.send, frame)])
+
+    def propose(self, calls: Sequence[Call]) -> None:
+        """Make one entry of the calls, send it to the followers, and sync it."""
+        time_ns, before = TimeNs(time.time_ns()), self._index
+        self._index = index = LogIndex(before + 1)
+        body = encode_batch_head(time_ns, NEWEST_VERSIONS.now) + b"".join([request.raw for _, _, request in calls])
+        entry = Entry(index, TERM, EntryType.COMMANDS, body)
+        self._waiting[index] = calls, time_ns
+        append = AppendRequest(FOLLOWER, LEADER, TERM, before, TERM, before, (entry,))
+        data = encode_frame(FrameKind.ITEM, Method.RAFT, 0, encode_message(append))
+        for follower in self._followers:
+            follower.send(data)
+        self._log.append(entry)
 
     async def receive_acknowledgements(self, follower: FrameConnection) -> None:
         async for frame in follower.frames():
             message = decode_message(frame.body, sender=FOLLOWER, to=LEADER)
             assert isinstance(message, AppendResponse), f"not from a follower: {message}"
             if waiting := self._waiting.pop(message.match_index, None):  # the second follower finds it answered
-                connection, asked, request, time_ns = waiting
-                [outcome] = self._ledger.apply(message.match_index, time_ns, [request.command])
-                answer = encode_response(asked.method, request, outcome)
-                assert isinstance(answer, bytes), f"refused: {answer}"
-                connection.send(encode_frame(FrameKind.RESPONSE, asked.method, asked.call_id, answer))
+                calls, time_ns = waiting
+                commands = [request.command for _, _, request in calls]
+                outcomes = self._ledger.apply(message.match_index, time_ns, commands)
+                for (send, asked, request), outcome in zip(calls, outcomes, strict=True):
+                    answer = encode_response(asked.method, request, outcome)
+                    assert isinstance(answer, bytes), f"refused: {answer}"
+                    send(encode_frame(FrameKind.RESPONSE, asked.method, asked.call_id, answer))
 
 
 async def main(port: int, path: str, *ports: int) -> None:

@@ -64,8 +64,8 @@ class Lone:
 
 
 @contextmanager
-def plain_nodes(program: ModuleType, directory: Path, make_request: Callable[[int], bytes]) -> Iterator[Lone]:
-    """A leader and two followers of `bare_node` or `formats_node`."""
+def plain_nodes(program: ModuleType, directory: Path) -> Iterator[tuple[int, list[int]]]:
+    """A leader and two followers of a program such as `bare_node`: the leader's port, and the process ids, the leader first."""
     leader, *followers = free_ports(3)
     with ExitStack() as stack:
         servers = []
@@ -75,16 +75,25 @@ def plain_nodes(program: ModuleType, directory: Path, make_request: Callable[[in
             stack.callback(server.kill)
             server.start()
             server.wait_until(partial(answers, f"{HOST}:{port}"))
-        client = stack.enter_context(socket.create_connection((HOST, leader)))
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        yield leader, [server.pid for server in reversed(servers)]
 
+
+def connect(port: int) -> socket.socket:
+    client = socket.create_connection((HOST, port))
+    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return client
+
+
+@contextmanager
+def plain_cluster(program: ModuleType, directory: Path, make_request: Callable[[int], bytes]) -> Iterator[Lone]:
+    with plain_nodes(program, directory) as (port, pids), connect(port) as client:
         numbers = count_from(1)  # each transfer has an id of its own
 
         def transfer(_number: int) -> None:
             client.send(make_request(next(numbers)))
             client.recv(ANSWER_BYTES_MAX)
 
-        yield Lone([server.pid for server in reversed(servers)], transfer)
+        yield Lone(pids, transfer)
 
 
 @contextmanager
@@ -118,8 +127,8 @@ def compare(rounds: int, transfers: int) -> str:
     ):
         sides = [
             stack.enter_context(cluster(Path(name))),
-            stack.enter_context(plain_nodes(formats_node, Path(name), formats_node.make_request)),
-            stack.enter_context(plain_nodes(bare_node, Path(name), lambda _number: bytes(REQUEST_BYTES))),
+            stack.enter_context(plain_cluster(formats_node, Path(name), formats_node.make_request)),
+            stack.enter_context(plain_cluster(bare_node, Path(name), lambda _number: bytes(REQUEST_BYTES))),
         ]
         for side in sides:
             side.measure(WARM_UP)
