@@ -21,10 +21,10 @@ from typing import Final
 
 import attrs
 
-from bankd.demo.local_cluster import LocalCluster, answers, free_ports
+from bankd.demo.local_cluster import free_ports
 from bench import page
 from bench.cpu import process_cpu_s
-from bench.grpc_load import bare, client, services
+from bench.grpc_load import bank, bare, client, services
 from bench.grpc_load.callers import Callers
 from bench.peers import etcd
 from bench.table import markdown, number, with_spread
@@ -117,13 +117,7 @@ def _ratios(work: Work, first: Sequence[float], last: Sequence[float]) -> list[f
 
 @contextmanager
 def our_systems(directory: Path, program: Path) -> Iterator[dict[str, System]]:
-    with LocalCluster(directory, name="bench", settings={"storage": 'min_free = "0B"'}, grpc=True) as cluster:
-        cluster.start()
-        cluster.start_gateway()
-        with cluster.client() as bank:
-            for caller in range(MANY):
-                for side in "ab":
-                    bank.create_account(services.account(caller, side), initial_balance=services.OPENING)
+    with bank.running(directory, MANY) as cluster:
         callers = Callers(program, services.Bank())  # the same for both: no id is used twice
         nodes = {"nodes": [node.pid for node in cluster.nodes.values()]}
         yield {
@@ -137,13 +131,24 @@ def bare_servers(program: Path) -> Iterator[dict[str, System]]:
     with ExitStack() as stack:
         systems = {}
         for kind, port in zip(bare.KINDS, free_ports(len(bare.KINDS)), strict=True):
-            process = subprocess.Popen([sys.executable, "-m", "bench.grpc_load.bare", kind, str(port)])
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-            while not answers(address := f"127.0.0.1:{port}"):
-                assert process.poll() is None, f"{kind} has ended"
-            systems[kind] = System(Callers(program, services.Bank()), partial(str, address), {"server": [process.pid]})
+            pids = [stack.enter_context(bare_process(kind, port)) for _ in range(bare.KINDS[kind].processes)]
+            address = partial(str, f"127.0.0.1:{port}")
+            systems[kind] = System(Callers(program, services.Bank()), address, {"server": pids})
         yield systems
+
+
+@contextmanager
+def bare_process(kind: str, port: int) -> Iterator[int]:
+    """The id of a process that listens. That the port answers would not show it: another process may share the port."""
+    command = [sys.executable, "-m", "bench.grpc_load.bare", kind, str(port)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout is not None
+            listening = process.stdout.readline()
+            assert listening, f"{kind} has ended"
+            yield process.pid
+        finally:
+            process.kill()
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -1,4 +1,7 @@
-"""Servers that answer each call at once, to see what gRPC itself costs in Python: `python -m bench.grpc_load.bare KIND PORT`."""
+"""Servers that answer each call at once, to see what gRPC itself costs in Python: `python -m bench.grpc_load.bare KIND PORT`.
+
+Each prints a line when it listens. Several processes of grpcio can listen at the same port; the kernel then gives each connection to one of them.
+"""
 
 import asyncio
 import sys
@@ -6,6 +9,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
+import attrs
 import grpc
 import trio
 
@@ -20,6 +24,7 @@ ANSWER: Final = bank_pb2.TransferResponse(
     status=bank_pb2.COMMITTED_OK, message="Transfer committed"
 ).SerializeToString()
 THREADS: Final = 64
+OPTIONS: Final = (("grpc.so_reuseport", 1),)
 
 
 async def ours(port: int) -> None:
@@ -30,6 +35,7 @@ async def ours(port: int) -> None:
     )
     server = GrpcServer(service, connections_max=1000)
     server.listen(f"127.0.0.1:{port}", "PORT")
+    _say_listening()
     await server.run()
 
 
@@ -37,16 +43,18 @@ async def grpc_aio(port: int) -> None:
     async def answer(_body: bytes, _context: Any) -> bytes:
         return ANSWER
 
-    server = grpc.aio.server()
+    server = grpc.aio.server(options=OPTIONS)
     _serve_at(server, port, answer)
     await server.start()
+    _say_listening()
     await server.wait_for_termination()
 
 
 def grpc_threads(port: int) -> None:
-    server = grpc.server(ThreadPoolExecutor(THREADS))
+    server = grpc.server(ThreadPoolExecutor(THREADS), options=OPTIONS)
     _serve_at(server, port, lambda _body, _context: ANSWER)
     server.start()
+    _say_listening()
     server.wait_for_termination()
 
 
@@ -56,11 +64,24 @@ def _serve_at(server: Any, port: int, answer: Callable[[bytes, Any], Any]) -> No
     server.add_insecure_port(f"127.0.0.1:{port}")
 
 
-KINDS: Final[Mapping[str, Callable[[int], object]]] = {
-    "bankd/grpc_server": lambda port: trio.run(ours, port),
-    "grpcio with threads": grpc_threads,
-    "grpcio with asyncio": lambda port: asyncio.run(grpc_aio(port)),
+def _say_listening() -> None:
+    print("listening", flush=True)
+
+
+@attrs.frozen
+class Kind:
+    """`serve` gets the port, in each of the processes."""
+
+    serve: Callable[[int], object]
+    processes: int = 1
+
+
+KINDS: Final[Mapping[str, Kind]] = {
+    "bankd/grpc_server": Kind(lambda port: trio.run(ours, port)),
+    "grpcio with threads": Kind(grpc_threads),
+    "grpcio with asyncio, two processes": Kind(lambda port: asyncio.run(grpc_aio(port)), processes=2),
+    "grpcio with asyncio": Kind(lambda port: asyncio.run(grpc_aio(port))),
 }
 
 if __name__ == "__main__":
-    KINDS[sys.argv[1]](int(sys.argv[2]))
+    KINDS[sys.argv[1]].serve(int(sys.argv[2]))
