@@ -118,9 +118,10 @@ bench: $(STAMP)  ## the figures, as tables: the cluster, the checkers, snapshots
 bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=5 SECONDS=2 choose
 	$(PY) -m bench.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (15 minutes, on a quiet machine)
-	$(PY) -m bench.peers --rounds 4 --history 2 --page docs/performance.md
+performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 17 minutes, on a quiet machine)
+	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md
 	$(PY) -m bench.lone_transfers --page docs/performance.md
+	$(PY) -m bench.many_connections --page docs/performance.md
 	$(PY) -m bench.time_shares --page docs/performance.md
 	$(PY) -m bench.grpc_load --rounds 3 --page docs/performance.md
 	$(PY) -m bench --rounds 2 --million 0 --page docs/performance.md
