@@ -15,6 +15,7 @@ from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.batch import complain, form_of, invalid, read_file
 from bankctl.errors import CommandFailed, exit_code, interrupted
 from bankctl.output import Listing
+from bankd.client import Account
 from bankd.errors import AccountExists, BankError, Exit
 from bankd.units import format_money
 
@@ -30,7 +31,7 @@ COLUMNS: Final = (
     Column("repeated", YES_NO),  # this row opened it before, and nothing changed now; absent: it did not
     Column("error", TEXT),
 )
-Outcome = int | BankError | None  # the log index that opened the account; None: it was not sent
+Outcome = Account | BankError | None  # None: it was not sent
 
 
 def import_accounts(
@@ -102,13 +103,12 @@ class Opening:
                 async def open_one(place: int) -> None:
                     row = chunk[place]
                     try:
-                        opened = await bank.create_account(
+                        outcomes[place] = await bank.create_account(
                             row.account,
                             initial_balance=row.initial_balance,
                             request_id=row.request_id,
                             timeout_s=timeout_s,
                         )
-                        outcomes[place] = opened.index
                     except BankError as error:
                         outcomes[place] = error
 
@@ -117,8 +117,9 @@ class Opening:
         trio.run(open_all)
 
     def _row_of(self, number: int, row: NewAccount, outcome: Outcome, last_index: int) -> Row:
-        is_repeated = isinstance(outcome, int) and outcome <= last_index
-        if isinstance(outcome, int):
+        # The index shows a repeat also where the answer does not: from a node of 0.1.0, and after a lost answer.
+        is_repeated = isinstance(outcome, Account) and (outcome.repeated or outcome.index <= last_index)
+        if isinstance(outcome, Account):
             status = "already opened" if is_repeated else "opened"
         elif isinstance(outcome, AccountExists):
             status = "exists already, and was opened in another way"
@@ -132,7 +133,7 @@ class Opening:
             "account": row.account,
             "initial_balance": row.initial_balance,
             "status": status,
-            "index": outcome if isinstance(outcome, int) else None,
+            "index": outcome.index if isinstance(outcome, Account) else None,
             "repeated": is_repeated or None,
             "error": outcome.reason if isinstance(outcome, BankError) else None,
         }

@@ -130,7 +130,7 @@ class BankOperations(Client, Protocol):
     async def create_account(
         self, account: str, *, initial_balance: int = 0, request_id: str | None = None, timeout_s: float | None = None
     ) -> Account:
-        """Open an account. Without a `request_id` the client makes one. The same one gets the same answer again.
+        """Open an account. Without a `request_id` the client makes one. The same one gets the same answer again, with `repeated`.
 
         Raises:
           AccountExists: another request opened it.

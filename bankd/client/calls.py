@@ -24,7 +24,7 @@ from bankd.client.results import (
     TransfersPage,
 )
 from bankd.client.transfers import TransferBatch, TransferRow, columns_of
-from bankd.core.ledger.commands import AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.validation import (
     validate_account_id,
@@ -66,11 +66,14 @@ def create_account(account: str, initial_balance: int, request_id: str) -> Call[
     def decode(body: bytes) -> Account:
         created = codec.decode_create_account(body)
         if not created.success:
-            raise to_error(_not_opened(account, limit_exceeded=created.limit_exceeded))
-        return Account(account, initial_balance, initial_balance, created.index, 0, created.index)
+            raise to_error(_not_opened(account, created))
+        return Account(account, initial_balance, initial_balance, created.index, 0, created.index, created.repeated)
+
+    def decode_again(body: bytes) -> Account:
+        return decode(codec.without_repeated_opening(body))
 
     body = codec.encode_create_account(account, initial_balance, request_id)
-    return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
+    return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True, decode_again=decode_again)
 
 
 def get_account(account: str, mode: ReadMode) -> Call[Account]:
@@ -338,11 +341,14 @@ def _account(record: AccountRecord, index: LogIndex) -> Account:
     return Account(record.account, record.balance, record.initial_balance, *created, index)
 
 
-def _not_opened(account: str, *, limit_exceeded: bool) -> Refusal:
-    if limit_exceeded:
-        message = f"account {account!r} was not opened: all opening balances together would leave their range"
+def _not_opened(account: str, created: AccountCreated) -> Refusal:
+    repeat_note = f" (recorded at index {created.index}, nothing moved now)" if created.repeated else ""
+    if created.limit_exceeded:
+        message = (
+            f"account {account!r} was not opened: all opening balances together would leave their range{repeat_note}"
+        )
         return Refusal(Code.FAILED_PRECONDITION, "LIMIT_EXCEEDED", message, metadata={"account": account})
-    message = f"account {account!r} was opened before, by another request"
+    message = f"account {account!r} was opened before, by another request{repeat_note}"
     return Refusal(Code.ALREADY_EXISTS, "ACCOUNT_EXISTS", message, metadata={"account": account})
 
 

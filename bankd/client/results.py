@@ -44,7 +44,8 @@ class Account:
     """An account as of `index`.
 
     `create_account` answers with the account as it was opened: the balance is the opening one, and
-    `created_ns` is 0 because that answer carries no time.
+    `created_ns` is 0 because that answer carries no time. `repeated` says that the request id was recorded before, at `index`,
+    and nothing moved now. It is not compared: the answer to a retry equals the first answer.
     """
 
     account: str
@@ -53,6 +54,7 @@ class Account:
     created_index: int
     created_ns: int
     index: int
+    repeated: bool = attrs.field(default=False, eq=False)
 
     def to_dict(self) -> Json:
         """For JSON; see the module."""
@@ -64,6 +66,7 @@ class Account:
                 "created_at": rfc3339(self.created_ns) if self.created_ns else None,
                 "created_index": str(self.created_index),
                 "index": str(self.index),
+                "repeated": self.repeated or None,
             }
         )
 

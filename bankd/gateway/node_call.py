@@ -12,7 +12,7 @@ from bankd.errors import BankError, OutcomeUnknown, Refusal
 from bankd.gateway.errors import to_refusal
 from bankd.gateway.service import Answer, opening_unknown, request_id_field
 from bankd.pb import bank_pb2
-from bankd.wire.client_codec import without_repeats
+from bankd.wire.client_codec import without_repeated_opening, without_repeats
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import Write, decode_request
 
@@ -57,7 +57,9 @@ class Call:
                     self.body += request_id_field(make_id())
 
     def as_first_answer(self, body: bytes) -> bytes:
-        """What an earlier try has recorded, whose answer was lost, is no repeated transfer to its caller."""
+        """What an earlier try has recorded, whose answer was lost, is no repeat to its caller."""
+        if self.method is Method.CREATE_ACCOUNT:
+            return without_repeated_opening(body)
         if self.method is Method.SUBMIT_TRANSFERS:
             return without_repeats(body)
         if self.method is Method.TRANSFER:

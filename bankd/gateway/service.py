@@ -31,7 +31,7 @@ from bankd.errors import BankError, Code, IdConflict, OutcomeUnknown, Refusal, T
 from bankd.gateway.errors import to_refusal
 from bankd.pb import bank_pb2
 from bankd.types import ROW_ID_CONFLICT, AccountId, LogIndex, TimeNs
-from bankd.wire.client_codec import without_repeats
+from bankd.wire.client_codec import without_repeated_opening, without_repeats
 from bankd.wire.hello import NO_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.requests import Read, Write, decode_request
@@ -95,7 +95,14 @@ class BankGateway:
         else:
             idempotency_key = self._client.make_id()
             body += request_id_field(idempotency_key)
-        opening = Call(Method.CREATE_ACCOUNT, body, bytes, idempotency_key=idempotency_key, write=True)
+        opening = Call(
+            Method.CREATE_ACCOUNT,
+            body,
+            bytes,
+            idempotency_key=idempotency_key,
+            write=True,
+            decode_again=without_repeated_opening,
+        )
         pending = self._client.submit(opening, timeout_s)
         return self._wait(pending, partial(_opened, command, pending), answer)
 

@@ -108,7 +108,14 @@ def encode_create_account(account: str, initial_balance: int = 0, request_id: st
 
 def decode_create_account(body: bytes) -> AccountCreated:
     response = parse(bank_pb2.CreateAccountResponse, body)
-    return AccountCreated(response.success, LogIndex(response.index), response.limit_exceeded)
+    return AccountCreated(response.success, LogIndex(response.index), response.limit_exceeded, response.repeated)
+
+
+def without_repeated_opening(body: bytes) -> bytes:
+    """The answer to an opening that was sent again because an answer was lost: the first request may have recorded it."""
+    response = parse(bank_pb2.CreateAccountResponse, body)
+    response.repeated = False
+    return response.SerializeToString()
 
 
 def encode_submit_transfers(*columns: Sequence[Any]) -> bytes:

@@ -150,6 +150,7 @@ def _account_created(created: AccountCreated) -> bytes:
         message=ACCOUNT_CREATED if created.success else refused,
         index=created.index,
         limit_exceeded=created.limit_exceeded,
+        repeated=created.repeated,
     ).SerializeToString()
 
 

@@ -118,3 +118,11 @@ def test_a_faulty_file_opens_nothing(ask, server):
     assert ran.exit is Exit.USAGE
     assert "-:3: account: account '@x' belongs to the system" in ran.err
     assert ask("account show new").exit is Exit.NOT_FOUND
+
+
+def test_account_that_another_run_opens_meanwhile_is_already_opened(ask, monkeypatch):
+    file = b"account,initial_balance\nann,1.00\n"
+    [first] = ask("account import - --format csv -o json", stdin=file).json["rows"]
+    monkeypatch.setattr(account_import.CommandContext, "last_index", lambda context: int(first["index"]) - 1)
+    [second] = ask("account import - --format csv -o json", stdin=file).json["rows"]
+    assert second == {**first, "status": "already opened", "repeated": True}

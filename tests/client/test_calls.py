@@ -50,6 +50,18 @@ async def test_account_is_opened_once(client, server):
 
 
 @every_client
+async def test_opening_that_was_sent_before_says_so(client, server):  # K8
+    first, again = [await client.create_account("c", request_id="r1") for _ in range(2)]
+    assert (first.repeated, again.repeated) == (False, True)
+    assert (again, hash(again), again.to_dict()) == (first, hash(first), {**first.to_dict(), "repeated": True})
+    for ending in ("by another request$", r"\(recorded at index 5, nothing moved now\)$"):
+        with pytest.raises(AccountExists, match=ending):
+            await client.create_account("c", request_id="r2")
+    server.script(DropAfter())
+    assert not (await client.create_account("d", request_id="r3")).repeated
+
+
+@every_client
 async def test_opening_that_the_bank_cannot_fund_opens_nothing(client, server):  # K9
     with pytest.raises(LimitExceeded, match="'c' was not opened"):
         await client.create_account("c", initial_balance=BALANCE_MAX)

@@ -186,9 +186,10 @@ CASES = {
         (Call("ListAccounts", {"system": True, "limit": 1000}), {"sum of the balances": 0, "more": False}),
     ],
     "K8 an account again with the same request_id": [
-        (create("~a", 100, request_id={"id": "~r"}), CREATED),
-        (create("~a", 100, request_id={"id": "~r"}), CREATED),
-        (create("~a", 100, request_id={"id": "~s"}), EXISTS),
+        (create("~a", 100, request_id={"id": "~r"}), {**CREATED, "repeated": False}),
+        (create("~a", 100, request_id={"id": "~r"}), {**CREATED, "repeated": True}),
+        (create("~a", 100, request_id={"id": "~s"}), {**EXISTS, "repeated": False}),
+        (create("~a", 100, request_id={"id": "~s"}), {**EXISTS, "repeated": True}),
         (create("~a", 7, request_id={"id": "~r"}), Refused("ALREADY_EXISTS", "ID_CONFLICT")),
         holds("~a", 100),
     ],

@@ -154,12 +154,13 @@ class OwnProtocol:
     def CreateAccount(self, client, request):
         request_id = request.get("request_id", {}).get("id")
         try:
-            client.create_account(
+            opened = client.create_account(
                 request["account"]["id"], initial_balance=int(request["initial_balance"]), request_id=request_id
             )
         except (AccountExists, LimitExceeded) as error:
-            return {"success": False, "limit_exceeded": isinstance(error, LimitExceeded)}
-        return {"success": True}
+            is_repeated = "nothing moved now" in str(error)
+            return {"success": False, "limit_exceeded": isinstance(error, LimitExceeded), "repeated": is_repeated}
+        return {"success": True, "repeated": opened.repeated}
 
     def GetBalance(self, client, request):
         found = client.get_balance(request["account"]["id"], read=read_mode(**request.get("read", {})))

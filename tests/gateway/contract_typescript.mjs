@@ -12,11 +12,11 @@ const STATUS_BYTES = ['', 'COMMITTED_OK', 'COMMITTED_INSUFFICIENT_FUNDS', 'COMMI
 const calls = {
   async CreateAccount(bank, { account, initial_balance, request_id }) {
     try {
-      await bank.createAccount(account.id, { initialBalance: BigInt(initial_balance), ...(request_id && { requestId: request_id.id }) });
-      return { success: true };
+      const { repeated } = await bank.createAccount(account.id, { initialBalance: BigInt(initial_balance), ...(request_id && { requestId: request_id.id }) });
+      return { success: true, repeated };
     } catch (error) {
       if (!(error instanceof AccountExistsError || error instanceof LimitExceededError)) throw error;
-      return { success: false, limit_exceeded: error instanceof LimitExceededError };
+      return { success: false, limit_exceeded: error instanceof LimitExceededError, repeated: error.message.includes('nothing moved now') };
     }
   },
   GetBalance: (bank, { account, read }) => bank.getBalance(account.id, { read: readMode(read) }),

@@ -32,7 +32,7 @@ def bank(node, monkeypatch):
 def test_an_account_whose_first_answer_is_lost_is_created_all_the_same(node, bank):  # K8
     node.script(DropAfter())
     answer = bank.create("c", 5)
-    assert (answer.success, answer.message) == (True, "Account created")
+    assert (answer.success, answer.message, answer.repeated) == (True, "Account created", False)
     assert list(node.tx_id_counts.values()) == [2]
     again = bank.create("c", 5)
     assert (again.success, again.message) == (False, "Account already exists")

@@ -102,7 +102,8 @@ async def test_call_under_way_when_the_leader_ends_succeeds_once_and_is_no_repea
         await world.wait_until(lambda: answers and opened)
         paid = bank_pb2.TransferResponse.FromString(answers[0])
         assert (paid.status, paid.repeated) == (bank_pb2.COMMITTED_OK, False)
-        assert codec.decode_create_account(opened[0]).success
+        created = codec.decode_create_account(opened[0])
+        assert (created.success, created.repeated) == (True, False)
         assert (await balance_of(callers, "a"), await balance_of(callers, "c")) == (40, 7)
 
 

@@ -177,7 +177,7 @@ def transfers_done(draw, rows_max=5):
     return TransfersDone(draw(u64), draw(u64), bytes(outcomes), details)
 
 
-accounts_created = st.builds(AccountCreated, st.booleans(), u64, st.booleans())
+accounts_created = st.builds(AccountCreated, st.booleans(), u64, st.booleans(), st.booleans())
 account_records = st.builds(AccountRecord, ids, money, money, u64, u64)
 transfer_records = st.builds(TransferRecord, ids, ids, ids, money, statuses, u64, u64, st.none() | money)
 

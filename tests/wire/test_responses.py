@@ -152,6 +152,7 @@ def test_part_of_a_snapshot_comes_back_as_it_was(place, sent):
     ("created", "success", "message"),
     [
         (AccountCreated(True, 4), True, "Account created"),
+        (AccountCreated(True, 4, repeated=True), True, "Account created"),
         (AccountCreated(False, 4), False, "Account already exists"),
         (AccountCreated(False, 4, limit_exceeded=True), False, "Limit exceeded"),
     ],

@@ -110,6 +110,7 @@ class AccountCreated:
     success: bool
     index: LogIndex  # of the first answer
     limit_exceeded: bool = False
+    repeated: bool = False  # the request id was recorded before, at `index`, and nothing moved now
 
 
 @attrs.frozen

@@ -136,4 +136,5 @@ def _answer(number: int, index: int) -> AccountCreated:
         success=number == RequestAnswer.OPENED,
         index=LogIndex(index),
         limit_exceeded=number == RequestAnswer.LIMIT_EXCEEDED,
+        repeated=True,
     )

@@ -78,7 +78,7 @@ export class Caller {
         metadata instanceof Failure
           ? metadata
           : await gateway.call(method, request, metadata, { timeoutMs: this.#tryMs(end - performance.now()), signal });
-      if (!(answer instanceof Failure)) return answer;
+      if (!(answer instanceof Failure)) return unknown ? withoutRepeats(answer) : answer;
       unknown ||= id !== undefined && answer.mayBeDone;
       if (signal?.aborted) continue;
       if (!answer.refusal.retryable) throw final(answer, unknown, id);
@@ -107,6 +107,15 @@ export class Caller {
       return new Failure({ code: 'UNAUTHENTICATED', reason: 'TOKEN_UNUSABLE', message, retryable: false, metadata: {} }, false, error);
     }
   }
+}
+
+/** The answer to a write whose earlier try may have taken effect. What that try has recorded is no repeat to the caller. */
+function withoutRepeats<T extends object>(answer: T): T {
+  const rows: object[] = 'details' in answer && Array.isArray(answer.details) ? answer.details : [];
+  for (const part of [answer, ...rows]) {
+    if ('repeated' in part) part.repeated = false;
+  }
+  return answer;
 }
 
 function isTimeout({ cause }: Failure): boolean {

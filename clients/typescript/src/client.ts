@@ -39,6 +39,7 @@ import {
   type Change,
   type ChangesPage,
   type ListedTransfer,
+  type OpenedAccount,
   type RecordedTransfer,
   type SentTransfer,
   type TransferRequest,
@@ -71,11 +72,11 @@ export class BankClient {
 
   /**
    * Open an account, and return where in the log it was opened. Without a `requestId` the client makes one; the same one gets the same answer
-   * again.
+   * again, with `repeated`.
    *
    * Rejects with an `AccountExistsError` if another request opened the account.
    */
-  async createAccount(account: string, options: CreateAccountOptions = {}): Promise<{ readonly index: bigint }> {
+  async createAccount(account: string, options: CreateAccountOptions = {}): Promise<OpenedAccount> {
     const { initialBalance = 0n, requestId = randomUUID(), ...limits } = check.withFields('options', options, CREATE_FIELDS);
     const request = create(CreateAccountRequestSchema, {
       account: { id: check.text('account', account) },
@@ -83,13 +84,14 @@ export class BankClient {
       requestId: { id: check.newId('requestId', requestId) },
     });
     const ids = { request_id: requestId };
-    const { success, index, limitExceeded, message } = await this.#caller.call(BankService.method.createAccount, request, limits, ids);
-    if (success) return { index };
+    const { success, index, limitExceeded, message, repeated } = await this.#caller.call(BankService.method.createAccount, request, limits, ids);
+    if (success) return { index, repeated };
     if (index === 0n) throw outcomeUnknown('the answer does not say what happened', undefined, ids); // it is empty
     const metadata = { account };
+    const repeatNote = repeated ? ` (recorded at index ${index}, nothing moved now)` : '';
     throw limitExceeded
-      ? toError({ code: 'FAILED_PRECONDITION', reason: 'LIMIT_EXCEEDED', message, retryable: false, metadata })
-      : toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message: `${account} was opened before, by another request`, retryable: false, metadata });
+      ? toError({ code: 'FAILED_PRECONDITION', reason: 'LIMIT_EXCEEDED', message: message + repeatNote, retryable: false, metadata })
+      : toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message: `${account} was opened before, by another request${repeatNote}`, retryable: false, metadata });
   }
 
   /** One balance. Rejects with an `AccountNotFoundError`. */

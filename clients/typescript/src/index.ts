@@ -31,6 +31,7 @@ export type {
   Change,
   ChangesPage,
   ListedTransfer,
+  OpenedAccount,
   RecordedTransfer,
   SentTransfer,
   Transfer,

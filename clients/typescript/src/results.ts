@@ -61,6 +61,14 @@ export interface Account {
   readonly createdAt: Date;
 }
 
+/** The answer to `createAccount`. */
+export interface OpenedAccount {
+  /** Where in the log the account was opened. */
+  readonly index: bigint;
+  /** The `requestId` was recorded before, at `index`, and nothing moved now. */
+  readonly repeated: boolean;
+}
+
 /** What an answer reflects. */
 export interface AsOf {
   /** The place in the log. A later read with `{ atLeast: index }` is no older. */

@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import {
+  AccountExistsError,
   BankClient,
   BankError,
   DeadlineExceededError,
@@ -19,6 +20,9 @@ import {
   TransferRefusedError,
   UnavailableError,
 } from 'bank-cluster';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { CreateAccountResponseSchema, TransferResponseSchema } from '../dist/pb/bankd/pb/bank_pb.js';
+import { SubmitTransfersResponseSchema } from '../dist/pb/bankd/pb/ledger_pb.js';
 import { FakeGateway, type Step } from './fake_gateway.mjs';
 
 const BILL = { from: 'a', to: 'b', amount: 60n, txId: 'bill' };
@@ -136,6 +140,28 @@ for (const [title, bytes] of [['is empty', []], ['cannot be read', [0xff]]] as c
     assert.ok(result?.error instanceof OutcomeUnknownError);
   });
 }
+
+test('a repeat says so, unless it may be the work of a try of the same call', async () => {
+  const again = { index: 7n, repeated: true };
+  const batch = { index: 8n, outcomes: Uint8Array.of(1), details: [again] };
+  const writes = [
+    [toBinary(CreateAccountResponseSchema, create(CreateAccountResponseSchema, { ...again, success: true })), () => bank.createAccount('a')],
+    [toBinary(TransferResponseSchema, create(TransferResponseSchema, { ...again, status: 1 })), () => bank.transfer(BILL)],
+    [toBinary(SubmitTransfersResponseSchema, create(SubmitTransfersResponseSchema, batch)), async () => (await bank.transferMany([BILL]))[0]],
+  ] as const;
+  for (const [bytes, write] of writes) {
+    const answer = Buffer.from(bytes);
+    gateway.script.push({ answer }, { lose: 'UNAVAILABLE' }, { answer });
+    const results = [await write(), await write()] as { repeated?: boolean }[];
+    assert.deepEqual(results.map(({ repeated }) => repeated), [true, false]);
+  }
+});
+
+test('an opening that was refused before says where that is recorded', async () => {
+  const refused = create(CreateAccountResponseSchema, { index: 7n, repeated: true });
+  gateway.script.push({ answer: Buffer.from(toBinary(CreateAccountResponseSchema, refused)) });
+  assert.match((await failure(bank.createAccount('a'), AccountExistsError)).message, /recorded at index 7, nothing moved now/);
+});
 
 test('an empty answer is neither a balance of 0 nor an account of someone else', async () => {
   assert.equal((await failure(bank.createAccount('a', { requestId: 'open' }), OutcomeUnknownError)).txId, 'open');

@@ -63,6 +63,8 @@ def stamp(index: int) -> TimeNs:
 def said(outcome: Outcome) -> list[str]:
     """What an outcome says, in the naive bank's words: one for each row, or one for the command."""
     match outcome:
+        case AccountCreated(repeated=True):
+            return [f"{word}, repeated" for word in said(attrs.evolve(outcome, repeated=False))]
         case AccountCreated(success=True):
             return ["created"]
         case AccountCreated(limit_exceeded=True):

@@ -84,9 +84,11 @@ class NaiveBank:
         if not good_id(request_id):
             return "malformed"
         if request_id not in self.requests:
-            self.requests[request_id] = (fields, self.open(*fields))
+            answer = self.open(*fields)
+            self.requests[request_id] = (fields, answer)
+            return answer
         first_fields, answer = self.requests[request_id]
-        return answer if first_fields == fields else "conflict"
+        return f"{answer}, repeated" if first_fields == fields else "conflict"
 
     def open(self, account: str, initial: int) -> str:
         if account in self.balances:

@@ -1,5 +1,6 @@
 """What opening an account is answered: the fixed behaviour, K5-K10."""
 
+import attrs
 import pytest
 
 from bankd.core.ledger.commands import AccountCreated, Malformed, RequestConflict
@@ -16,12 +17,12 @@ def test_a_new_account_holds_its_opening_balance_which_the_system_account_paid()
     assert bank.ledger.imbalance() == 0
 
 
-def test_a_retried_request_gets_the_first_answer_again():
+def test_a_retried_request_gets_the_first_answer_again_and_says_so():
     bank = Bank()
     bank.create("a", 100, "r1")
     bank.create("a", 100, "r2")
-    assert bank.create("a", 100, "r1") == CREATED_AT_1
-    assert bank.create("a", 100, "r2") == AccountCreated(success=False, index=2)
+    assert bank.create("a", 100, "r1") == AccountCreated(success=True, index=1, repeated=True)
+    assert bank.create("a", 100, "r2") == AccountCreated(success=False, index=2, repeated=True)
     assert bank.balance("a") == 100
 
 
@@ -65,6 +66,6 @@ def test_an_opening_that_the_system_account_cannot_pay_opens_nothing_and_claims_
     assert bank.balance("a") is None
     assert bank.create("b", 1) == AccountCreated(success=True, index=3)
     assert bank.balance("@opening") == -(2**63)
-    assert bank.create("a", 2, "r") == refused
+    assert bank.create("a", 2, "r") == attrs.evolve(refused, repeated=True)
     assert bank.create("a", 0).__class__ is AccountCreated
     assert bank.balance("a") == 0

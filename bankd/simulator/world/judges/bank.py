@@ -258,7 +258,7 @@ class Bank:
             return answer
         fields = {"account": first[0] == account, "initial_balance": first[1] == initial}
         differs = tuple(field for field, same in fields.items() if not same)
-        return RequestConflict(differs) if differs else first[2]
+        return RequestConflict(differs) if differs else attrs.evolve(first[2], repeated=True)
 
     def _open(self, account: AccountId, initial: int) -> AccountCreated:
         self._touched_now += (account, OPENING_ACCOUNT)
