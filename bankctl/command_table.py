@@ -5,6 +5,8 @@ To add a command, add it here and write its function. The parser, --help, comple
 
 from typing import Final
 
+import attrs
+
 from bankctl.command_context import HISTORY_S
 from bankctl.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.money import parse_amount, parse_money
@@ -90,6 +92,7 @@ FILE_FORMAT: Final = Flag(
 )
 ENCODING: Final = Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding)
 IGNORE: Final = Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default="")
+BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference and reverses) and have decimal amounts. JSON lines have amounts in minor units:
 {"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
@@ -261,7 +264,8 @@ COMMANDS: Final = (
             Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
             ENCODING,
             IGNORE,
-            Flag("--dry-run", "say what would be refused, and why, and send nothing"),
+            BATCH_DRY_RUN,
+            attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),
         about=BATCH_ABOUT, timeout_s=None,
     ),

@@ -38,6 +38,7 @@ class Flag:
     short: str = ""
     env: str = ""
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
+    needs: "Flag | None" = None  # a switch. Without it this flag is refused, and its variable is not read
 
     @property
     def name(self) -> str:

@@ -21,11 +21,12 @@ SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
 
 
 class Lookups:
-    """`limit_s` is for one question, when --timeout does not say."""
+    """`limit_s` is for one question, when --timeout does not say. `at_least` is for questions that name no index of their own."""
 
-    def __init__(self, context: CommandContext, *, limit_s: float = LOOK_UP_S) -> None:
+    def __init__(self, context: CommandContext, *, limit_s: float = LOOK_UP_S, at_least: int | None = None) -> None:
         self._context = context
         self._limit_s = limit_s
+        self._at_least = at_least
 
     def accounts(self, names: Collection[str], *, at_least: int | None = None) -> Mapping[str, int]:
         """Those of the names that are accounts, each with the log index that opened it. `at_least`: as of this index or later."""
@@ -80,9 +81,10 @@ class Lookups:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
 
-    def _ask_each(self, call: str, ids: Collection[str], **options: object) -> dict[str, Any]:
+    def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
         """What a call of the client answers for each id. An id that the ledger does not know is left out."""
         ids = list(filter(is_id, ids))
+        options = {"at_least": self._at_least if at_least is None else at_least}
         if len(ids) > ONE_BY_ONE_MAX:
             return self._side_by_side(call, ids, options)
         found = {}

@@ -69,6 +69,7 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     if isinstance(found, Group):
         raise usage(f"{found.typed or 'bankctl'} needs one of: {', '.join(grammar.members(found))}", see(found))
     refuse_unknown_flags(grammar, found, given)
+    environ = without_unused_variables(found, given, environ)
     values = argument_values(grammar, found, arguments)
     values |= {flag.name: flag_value(found, flag, given, environ) for flag in found.flags}
     options = {flag.name: flag_value(found, flag, given, environ) for flag in grammar.global_flags}
@@ -174,6 +175,18 @@ def refuse_unknown_flags(grammar: Grammar, command: Command, given: Mapping[str,
         if name not in own:
             word = f"--{name.replace('_', '-')}"
             raise usage(f"{command.typed} has no flag {word}{suggestion(word, own.values())}", see(command))
+
+
+def without_unused_variables(
+    command: Command, given: Mapping[str, str], environ: Mapping[str, str]
+) -> Mapping[str, str]:
+    """Return `environ` without the variables of flags whose switch is missing. Raises CommandFailed (usage): such a flag was given."""
+    for flag in command.flags:
+        if flag.needs is not None and flag.needs.name not in given:
+            if flag.name in given:
+                raise usage(f"{flag.word} works only with {flag.needs.word}", see(command))
+            environ = {name: text for name, text in environ.items() if name != flag.env}
+    return environ
 
 
 def argument_values(grammar: Grammar, command: Command, words: Sequence[str]) -> dict[str, object]:

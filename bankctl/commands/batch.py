@@ -21,6 +21,7 @@ from bankctl.output import Listing
 from bankd.client import TransferRequest
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Code, Exit, Unavailable
+from bankd.types import ReadMode
 from bankd.units import byte_size
 
 SUFFIXES: Final[Mapping[str, str]] = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
@@ -36,6 +37,7 @@ def batch(
     encoding: str | None,
     ignore: tuple[str, ...],
     dry_run: bool,
+    read: ReadMode,
 ) -> Exit:
     content = read_file(context, file)
     try:
@@ -44,17 +46,20 @@ def batch(
         names_no_ids = any(not payment.tx_id for payment in payments)
         if run and payments and not names_no_ids:
             raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
-        prepared = prepare(context, payments, content, run)
+        if dry_run:
+            from bankctl.commands import dry_run as dry  # the ledger, which a real batch does without
+
+            as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
+            # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
+            requests = requests_for(payments, content, run, Lookups(context, at_least=as_of.index))
+        else:
+            prepared = prepare(context, payments, content, run)
     except BatchInvalid as error:
         complain(context, file, error)
         raise CommandFailed(invalid(file, error)) from None
     del content, payments  # as large as the requests that were made of them
     if dry_run:
-        if prepared.failure is not None:
-            raise prepared.failure
-        from bankctl.commands import dry_run as dry  # the ledger, which a real batch does without
-
-        return dry.dry_run(context, prepared.requests, prepared.last_index, names_ids=names_ids)
+        return dry.dry_run(context, requests, as_of, names_ids=names_ids)
     sending = Sending(context, prepared)
     try:
         context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of))

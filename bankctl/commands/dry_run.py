@@ -9,22 +9,24 @@ from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 from typing import Final
 
+import attrs
+
 from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, SEVERITY, row_of
-from bankctl.columns import INT, MONEY, YES_NO, Column, Row
-from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
 from bankctl.lookups import Lookups
 from bankctl.outcomes import outcome
 from bankctl.output import Listing, Record
 from bankd.client import Transfer, TransferRequest
 from bankd.client.dry_run import DryRun
-from bankd.client.results import rfc3339
+from bankd.client.results import read_name, rfc3339
 from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE
 from bankd.errors import Code, Exit, IdConflict
-from bankd.types import TransferStatus
+from bankd.types import AtLeast, Linearizable, ReadMode, TransferStatus
 from bankd.units import format_money
 
-HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT))
+HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
 ROWS: Final = (*COLUMNS, Column("available", MONEY))
 MISSED: Final = 20  # one in 500 million, of a forecast: to send the file pays nothing twice
 NEEDED_VERSIONS: Final[Mapping[str, int]] = {
@@ -34,10 +36,25 @@ NEEDED_VERSIONS: Final[Mapping[str, int]] = {
 }
 
 
-def dry_run(context: CommandContext, requests: Sequence[TransferRequest], index: int, *, names_ids: bool) -> Exit:
+@attrs.frozen
+class AsOf:
+    """The log index that a dry run starts from. `age_ms`: how old it may be, if the read mode allows an old one."""
+
+    index: int
+    read: ReadMode
+    age_ms: int | None = None
+
+
+def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
+    """Make one read in this mode. All other questions of the dry run name its index. Raises BankError."""
+    page = context.bank.list_accounts(limit=1, read=read, timeout_s=min(context.left_s() or LOOK_UP_S, LOOK_UP_S))
+    return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
+
+
+def dry_run(context: CommandContext, requests: Sequence[TransferRequest], as_of: AsOf, *, names_ids: bool) -> Exit:
     """Return what the batch would end with. `names_ids`: whether the file has ids of its own."""
     refuse_later_fields(context, requests)
-    results = decide(context, requests, index, names_ids=names_ids) if requests else []
+    results = decide(context, requests, as_of.index, names_ids=names_ids) if requests else []
     counts: Counter[str] = Counter()
 
     def rows() -> Iterator[Row]:
@@ -48,12 +65,18 @@ def dry_run(context: CommandContext, requests: Sequence[TransferRequest], index:
             new = {} if transfer.repeated else {"index": None, "time": None}
             yield {**row, **new, "available": transfer.available, "words": text}
 
-    head = Record(HEAD, {"dry_run": True, "as_of_index": index}, f"dry run as of index {index}: nothing is sent")
-    context.printer.listing(Listing("rows", ROWS, rows(), line_of, head))
+    context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of)))
     context.printer.flush()
     found = ", ".join(f"{count} {kind}" for kind, count in counts.items())
     context.printer.note(f"{len(requests)} rows: {found or 'nothing to do'}")
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
+
+
+def head_of(as_of: AsOf) -> Record:
+    name = read_name(as_of.read)
+    row: Row = {"dry_run": True, "as_of_index": as_of.index, "read": name, "age_ms": as_of.age_ms}
+    age = "" if as_of.age_ms is None else f" ({name}, {as_of.age_ms} ms old)"
+    return Record(HEAD, row, f"dry run as of index {as_of.index}{age}: nothing is sent")
 
 
 def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequest]) -> None:

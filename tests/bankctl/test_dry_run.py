@@ -5,6 +5,10 @@ import pytest
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
+from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
+from bankd.wire.methods import Method
+from bankd.wire.requests import Read, decode_request
+from tests.bankctl.harness import bankctl
 
 FILE = b"""from,to,amount,tx_id,memo
 acct1,acct2,2.00,old,
@@ -135,3 +139,53 @@ def test_what_the_cluster_can_record_only_after_its_upgrade_is_refused_before_it
     assert f"CLUSTER_VERSION_TOO_LOW: {column} needs cluster version {needed}, and this cluster has" in ran.err
     server.bank.version = needed
     assert "would be committed" in ask("batch - --format csv --dry-run", stdin=file).out
+
+
+def read_modes(server):
+    requests = [decode_request(Method(method), body) for method, body in server.requests]
+    return [request.mode for request in requests if isinstance(request, Read)]
+
+
+@pytest.mark.parametrize(
+    ("word", "mode", "age"),
+    [
+        ("linearizable", LINEARIZABLE, ""),
+        ("at-least:2", AtLeast(2), ""),
+        ("stale", Stale(), " (stale, 0 ms old)"),
+        ("bounded:5s", Bounded(5000), " (bounded, 0 ms old)"),
+    ],
+)
+def test_one_read_in_the_given_mode_chooses_the_index_and_no_other_needs_a_quorum(ask, server, word, mode, age):
+    usual = ask("batch - --format csv --dry-run", stdin=FILE)
+    server.requests.clear()
+    ran = ask(f"batch - --format csv --dry-run --read {word}", stdin=FILE)
+    assert ran.lines == [f"dry run as of index 6{age}: nothing is sent", *usual.lines[1:]]
+    first, *others = read_modes(server)
+    assert (first, set(others)) == (mode, {AtLeast(6)})
+    head = ask(f"batch - --format csv --dry-run --read {word} -o json", stdin=FILE).json
+    assert (head["read"], "age_ms" in head) == (word.partition(":")[0], bool(age))
+
+
+def test_a_real_batch_refuses_a_read_mode(ask, server):
+    server.requests.clear()
+    ran = ask("batch - --format csv --read stale", stdin=FILE)
+    assert (ran.exit, server.requests) == (Exit.USAGE, [])
+    assert "--read works only with --dry-run" in ran.err
+
+
+@pytest.mark.parametrize(
+    ("flag", "word", "mode"),
+    [
+        ("--dry-run", "stale", Stale()),
+        ("", "stale", LINEARIZABLE),
+        ("", "no mode", LINEARIZABLE),
+        ("", "", LINEARIZABLE),
+    ],
+)
+def test_only_a_dry_run_takes_its_read_mode_from_the_environment(server, flag, word, mode):
+    """A real batch that looked up its ids on a node that lags behind could pay twice."""
+    server.requests.clear()
+    environ = {"BANKCTL_ENDPOINTS": server.address, "BANKCTL_READ": word}
+    ran = bankctl(*f"batch - --format csv {flag}".split(), environ=environ, stdin=b"from,to,amount\nacct1,acct2,1\n")
+    assert (ran.exit, "BANKCTL_READ" in ran.err) == (Exit.OK, False)
+    assert set(read_modes(server)) - {AtLeast(6)} == {mode}

@@ -46,7 +46,15 @@ def understood(line, **environ):
         (
             "batch - --format csv",
             "batch",
-            {"file": "-", "format": "csv", "run": None, "encoding": None, "ignore": (), "dry_run": False},
+            {
+                "file": "-",
+                "format": "csv",
+                "run": None,
+                "encoding": None,
+                "ignore": (),
+                "dry_run": False,
+                "read": LINEARIZABLE,
+            },
         ),
     ],
 )
