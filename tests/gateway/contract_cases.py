@@ -302,10 +302,91 @@ FAULT_CASES = {
     ),
 }
 
+
+@attrs.frozen
+class Then:
+    """Something happens to a real node: the method of that name in `test_contract.RealCluster`."""
+
+    event: str
+    arguments: dict[str, int] = attrs.field(factory=dict)
+
+
+def then(event, **arguments):
+    return Then(event, arguments)
+
+
+PAY_60 = transfer("~a", "~b", 60, "~t")
+FUNDED = [(create("~a", 100, request_id={"id": "~r"}), CREATED), (create("~b"), CREATED)]
+NOT_PAID = (status("~t"), NO_TRANSFER)
+CENTURY_S = 100 * 365 * 86_400
+
+# The same faults for a node's own gRPC port, where no fake node can stand behind the door. test_node_calls.py has the lost answer.
+NODE_FAULT_CASES = {
+    "K11 no leader until the time is over": [
+        then("start_one_of_two"),
+        (PAY_60, Refused("UNAVAILABLE", "NO_LEADER", retryable=True)),
+        then("start_the_other"),
+        NOT_PAID,
+    ],
+    "K11 no answer until the time is over": [
+        then("start"),
+        *FUNDED,
+        [  # for one client after the other: the leader steps down while its disk hangs
+            then("hang_disk"),
+            (PAY_60, Refused("UNKNOWN", "OUTCOME_UNKNOWN", metadata={"client_tx_id": "~t"}, retryable=True)),
+            then("release_disk"),
+            (PAY_60, OK),
+        ],
+        (status("~t"), {"status": "COMMITTED_OK"}),
+        holds("~a", 40),
+    ],
+    "K13 no room until the time is over": [
+        then("start"),
+        *FUNDED,
+        then("restart_with_full_disk"),
+        (PAY_60, Refused("RESOURCE_EXHAUSTED", "DISK_FULL", retryable=True)),
+        NOT_PAID,
+        holds("~a", 100),
+    ],
+    "K19 a cluster version that is too low": [
+        then("start", cluster_version_max=1),
+        *FUNDED,
+        then("restart"),
+        (transfer("~a", "~b", 60, "~t", memo="rent"), Refused("FAILED_PRECONDITION", "CLUSTER_VERSION_TOO_LOW")),
+        (PAY_60, {**OK, "repeated": False}),
+        holds("~a", 40),
+    ],
+}
+
+# For both doors. The test also checks that an id keeps its outcome, and that the time of transfers increases with their index.
+RESTART_CASES = {
+    "K10 ids are remembered in history files, after a restart, a century later": [
+        then("start"),
+        *FUNDED,
+        (PAY_60, OK),
+        (transfer("~a", "~b", 41, "~poor"), POOR),
+        then("move_transfers_to_files"),
+        then("restart", clock_ahead_s=CENTURY_S),
+        (transfer("~b", "~a", 60, "~back"), OK),
+        (PAY_60, {**OK, "repeated": True}),
+        (transfer("~a", "~b", 41, "~poor"), {**POOR, "repeated": True}),
+        (transfer("~a", "~b", 61, "~t"), conflict("amount")),
+        (create("~a", 100, request_id={"id": "~r"}), {**CREATED, "repeated": True}),
+        holds("~a", 100),
+    ],
+    "K15 time increases along the log, also if the clock goes back": [
+        then("start", clock_ahead_s=3600),
+        *FUNDED,
+        (transfer("~a", "~b", 1, "~t"), OK),
+        then("restart"),
+        (transfer("~a", "~b", 1, "~u"), OK),
+        (transfer("~a", "~b", 1, "~v"), OK),
+        (status("~t"), {"status": "COMMITTED_OK"}),
+    ],
+}
+
 # Promises that no single answer shows, with the tests that show them.
 ELSEWHERE = {
-    "K10": "tests/processes restarts and replaces nodes",
     "K14": "tests/core/ledger and tests/storage",
-    "K15": "tests/core/replica",
     "K18": "the messages in this table may change",
 }

@@ -1,16 +1,32 @@
 """docs/contract.md, in full, through all doors of the bank: the gateway with two gRPC libraries, gRPC in a node, and the nodes' own protocol."""
 
 import re
+from contextlib import ExitStack
+from itertools import pairwise, product
 
 import attrs
 import pytest
 
 from bankd.auth.roles import Role
+from bankd.client import TransferRequest
 from bankd.gateway import rpc_handlers
+from bankd.node import serve
 from tests.client.fake_server import WAITED_OUT_S
-from tests.gateway.contract_cases import CASES, ELSEWHERE, FAULT_CASES, NEVER_SENT_BY, Refused
+from tests.gateway.calls import DEADLINE_S
+from tests.gateway.contract_cases import (
+    CASES,
+    ELSEWHERE,
+    FAULT_CASES,
+    NEVER_SENT_BY,
+    NODE_FAULT_CASES,
+    RESTART_CASES,
+    Refused,
+    Then,
+)
 from tests.gateway.contract_clients import Grpcio, GrpcJs, OwnProtocol, Place, TypeScript
 from tests.gateway.node_js import ROOT
+from tests.gateway.node_thread import HISTORY_FILE_ROWS, NodeThread
+from tests.gateway.process import free_address
 from tests.gateway.secured import TOKENS
 from tests.gateway.threaded import GatewayThread
 
@@ -19,6 +35,7 @@ WITHOUT_MESSAGES = ("TypeScript", "BankClient")  # they keep those of answers to
 OUTCOME = ("status", "index", "time_ns", "time", "available")
 RUNS = [(client, title) for client in CLIENTS for title in CASES if client not in NEVER_SENT_BY.get(title, ())]
 RUNS += [(f"{client}, to the node", title) for client in ("grpcio", "grpc-js") for title in CASES]
+REFUSED_WITHIN_S = 0.25  # shorter than WAITED_OUT_S: a node tries a call in the same pass of its loop that reads it
 
 
 @pytest.fixture(scope="module")
@@ -46,9 +63,7 @@ def test_the_contract_holds(client, title, clients, places, name):
     for call, expected in with_ids(CASES[title], f"{name}-"):
         answer = clients[client].call(place, call)
         check(client, call, answer, expected)
-        if call.method in ("Transfer", "GetTransferStatus") and not isinstance(answer, Refused):
-            outcome = {field: answer[field] for field in OUTCOME if field in answer}
-            assert recorded.setdefault(call.request["client_tx_id"]["id"], outcome) == outcome  # M3
+        check_same_outcome(recorded, call, answer)
 
 
 @pytest.mark.parametrize("title", FAULT_CASES)
@@ -63,10 +78,88 @@ def test_the_contract_holds_when_nodes_fail(client, title, clients, node, monkey
             check(client, call, clients[client].call(place, call), expected)
 
 
+class RealCluster:
+    """What `Then` can name. Calls go to `node`."""
+
+    def __init__(self, folder, stack):
+        self._folder, self._stack = folder, stack
+        self._members = {"n1": free_address()}
+        self.node = self._make("n1")
+
+    def _make(self, node_id):
+        node = NodeThread(self._folder, node_id, self._members)
+        self._stack.callback(node.stop)
+        return node
+
+    def start(self, **machine):
+        self.node.start(**machine)
+
+    def start_one_of_two(self):
+        self._members["n2"] = free_address()
+        self.node.start()
+
+    def start_the_other(self):
+        self._make("n2").start()
+
+    def restart(self, **machine):
+        self.node.stop()
+        self.node.start(**machine)
+
+    def restart_with_full_disk(self):
+        self.restart(free_bytes=0)
+        self.node.wait_status(lambda status: status.shortages and status.role == "leader")
+
+    def hang_disk(self):
+        self.node.hang_disk()
+
+    def release_disk(self):
+        self.node.release_disk()
+
+    def move_transfers_to_files(self):
+        with self.node.client() as client:
+            client.transfer_many([TransferRequest("x", "y", 1)] * 4 * HISTORY_FILE_ROWS)
+            client.cluster.snapshot()
+        assert list(self.node.data_dir.glob("hist/*.rows"))
+
+
+@pytest.mark.parametrize("title", NODE_FAULT_CASES | RESTART_CASES)
+def test_the_contract_holds_when_a_real_node_fails_or_restarts(title, clients, tmp_path, monkeypatch):
+    """To save starts, all clients and doors share one node. They take each step in turn, with ids of their own."""
+    monkeypatch.setattr(serve, "tune_garbage_collector", lambda: None)  # it would tune that of pytest
+    recorded = {}
+    with ExitStack() as stack:
+        cluster = RealCluster(tmp_path, stack)
+        doors = {"node": lambda: cluster.node.grpc_address}
+        if title in RESTART_CASES:
+            gateway = stack.enter_context(GatewayThread((cluster.node.address,)))
+            doors["gateway"] = lambda: gateway.address
+        callers = list(product(doors, ("grpcio", "grpc-js")))
+        for step, door, client in in_turns((NODE_FAULT_CASES | RESTART_CASES)[title], callers):
+            if isinstance(step, Then):
+                getattr(cluster, step.event)(**step.arguments)
+                continue
+            call, expected = with_ids(step, f"{door}-{client}-")
+            is_waited_out = isinstance(expected, Refused) and expected.retryable
+            monkeypatch.setattr(rpc_handlers, "TIMEOUT_S_DEFAULT", REFUSED_WITHIN_S if is_waited_out else DEADLINE_S)
+            answer = clients[client].call(Place(doors[door](), cluster.node.address), call)
+            check(client, call, answer, expected)
+            check_same_outcome(recorded, call, answer)
+    stamps = sorted((int(outcome["index"]), int(outcome["time_ns"])) for outcome in recorded.values())
+    assert all(earlier < later for (_, earlier), (_, later) in pairwise(stamps)), stamps  # K15
+
+
 def test_every_decision_is_in_the_table():
     decisions = set(re.findall(r"^\| (K\d+) \|", (ROOT / "docs" / "contract.md").read_text(), re.MULTILINE))
-    tested = {title.partition(" ")[0] for title in (*CASES, *FAULT_CASES)}
+    tested = {title.partition(" ")[0] for title in (*CASES, *FAULT_CASES, *RESTART_CASES)}
     assert decisions - tested == ELSEWHERE.keys()
+
+
+def in_turns(steps, callers):
+    """Each step with its door and client. An event happens once. Every caller makes a call, or takes all steps of a list."""
+    for step in steps:
+        for caller in callers[:1] if isinstance(step, Then) else callers:
+            for one in step if isinstance(step, list) else [step]:
+                yield one, *caller
 
 
 def with_ids(value, prefix):
@@ -106,6 +199,13 @@ def check(client, call, answer, expected):
             continue
         found = answer[field]
         assert (found if not isinstance(value, dict) else {key: found[key] for key in value}) == value, (call, answer)
+
+
+def check_same_outcome(recorded, call, answer):
+    """`recorded` collects the first outcome of each id (M3)."""
+    if call.method in ("Transfer", "GetTransferStatus") and not isinstance(answer, Refused):
+        outcome = {field: answer[field] for field in OUTCOME if field in answer}
+        assert recorded.setdefault(call.request["client_tx_id"]["id"], outcome) == outcome
 
 
 def tx_id_of(transfer):
