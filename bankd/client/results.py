@@ -120,7 +120,8 @@ class Transfer:
     reversals: tuple[str, ...] = ()  # the ids of these transfers
     balance: int | None = None  # in the history of an account: what it held after this transfer
     missing: tuple[str, ...] = ()  # INVALID_ACCOUNT: the accounts that did not exist then
-    repeated: bool = False  # the id was recorded before, at `time_ns`, and nothing moved now
+    # The id was recorded before, at `time_ns`, and nothing moved now. Not compared: the answer to a retry equals the first answer.
+    repeated: bool = attrs.field(default=False, eq=False)
 
     def to_dict(self) -> Json:
         """For JSON; see the module. `error` is that of `BankError.to_dict`."""

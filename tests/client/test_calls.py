@@ -131,6 +131,7 @@ async def test_repeat_says_that_nothing_moved_now_unless_the_client_sent_it_agai
     first = await client.transfer("a", "b", 1, tx_id="t")
     again = await client.transfer("a", "b", 1, tx_id="t")
     assert (first.repeated, again.repeated, again.time_ns) == (False, True, first.time_ns)
+    assert again == first
     server.script(DropAfter())  # the money moves, and the answer is lost
     assert not (await client.transfer("a", "b", 1, tx_id="u")).repeated
 
