@@ -91,6 +91,7 @@ _LEVELS: Final = {
     SnapshotEvent.HISTORY_DAMAGED: logging.ERROR,
     SnapshotEvent.HISTORY_UNREADABLE: logging.ERROR,
     SnapshotEvent.INDEX_DAMAGED: logging.ERROR,
+    SnapshotEvent.INDEX_NOT_TIDIED: logging.WARNING,
     SnapshotEvent.DAMAGED: logging.ERROR,
     SnapshotEvent.RECEIVED: logging.INFO,
 }

@@ -26,7 +26,7 @@ import attrs
 from bankd.config import Config
 from bankd.core.raft.messages import Configuration
 from bankd.errors import ConfigInvalid, Exit, FileUnusable
-from bankd.snapshot.backup_history import BackupHistory
+from bankd.snapshot.backup_history import BackupFile, BackupHistory
 from bankd.snapshot.files import open_read_only, open_snapshot, read_state
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.start import begin_log_after, cluster_id_of, wal_options
@@ -132,8 +132,8 @@ def create_with_state(
         for file in header.files:
             store.history.copy(file, history.reader(file))
         for segment in _segments_in(ids_from) if header.files else ():
-            with suppress(FileUnusable), closing(open_read_only(segment)) as source:
-                store.history.copy_segment(segment.name, source)
+            with suppress(FileUnusable, SnapshotDamaged), closing(open_read_only(segment)) as source:
+                store.history.copy_segment(segment.name, BackupFile(segment, source))
         writer = store.begin(attrs.evolve(header, index=base_index))
         rows = iter(chunks)
         for chunk in chain([with_index(next(rows), base_index)], rows):

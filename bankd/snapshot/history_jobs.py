@@ -15,6 +15,7 @@ import attrs
 
 from bankd.core.ledger.filed import HistoryFile, RowsWanted, Wanted
 from bankd.core.replica.events import Event, HistoryRead
+from bankd.errors import DiskFailed
 from bankd.snapshot.history_reads import HistoryFiles, read_history
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent, Work, blocking
@@ -106,6 +107,8 @@ class HistoryJobs:
                 self.note_unusable(error)
         except SegmentUnusable as error:
             self._note_failed_segment(error)
+        except DiskFailed as error:  # too many open files, perhaps. If the disk fails, the log will show that
+            self._log_event(SnapshotEvent.INDEX_NOT_TIDIED, LogIndex(0), f"{error}; the node tries again in a minute")
         else:
             self._index_has_failed = False
 

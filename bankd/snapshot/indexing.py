@@ -17,11 +17,11 @@ from typing import Final
 
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.state_blocks import ROWS_MAX
-from bankd.errors import DiskFull
+from bankd.errors import DiskFailed, DiskFull
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.jobs import Work, blocking
 from bankd.storage.history_format import HistoryBlock
-from bankd.storage.history_store import HistoryStore
+from bankd.storage.history_store import ID_BYTES, HistoryStore
 from bankd.storage.id_index import IdIndex, filter_bits, merges
 from bankd.storage.id_segment import (
     BytesFile,
@@ -84,7 +84,7 @@ class Indexer:
     ) -> Work[None]:
         index = self._indexes[kind]
         if not _fits(index.files, files):
-            # One of two states is wrong, and will be replaced. Until then its ledger keeps the index that it has.
+            # One of two states is wrong, and will be replaced. Until then its ledger keeps the old index, whose look-ups may fail.
             index = self._indexes[kind] = IdIndex(tuple(takewhile(lambda one: _fits(one.contents.files, files), index.segments)))  # fmt: skip
         number, end_row, added = len(index.files), index.end_row, list[Segment]()
         if number >= len(files):
@@ -103,11 +103,16 @@ class Indexer:
         yield from blocking(partial(index.append, loaded))
 
     def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
-        """Return the first of these segments that has the ids of the right files and a sound filter. Its buckets are checked when they are read."""
+        """Return the first of these segments that has the ids of the right files and a sound filter. Its buckets are checked when they are read.
+
+        It may have more files than a snapshot lists, if that is not the newest. These must be there, or the segment could not be made again.
+        """
         for name in names:
             with suppress(SegmentUnusable):
                 segment = Segment(partial(self._store.open_segment, name), first.kind, first.number)
-                if segment.contents.name == name and _fits(segment.contents.files, files):
+                indexed = segment.contents.files
+                unlisted = [file for file in indexed if file.number >= len(files)]
+                if segment.contents.name == name and _fits(indexed, files) and all(map(self._store.has, unlisted)):
                     segment.load_filter()
                     return segment
         return None
@@ -152,10 +157,13 @@ class Indexer:
         return merged
 
     def _merge(self, segments: Sequence[Segment], draft_name: str) -> Work[Segment]:
-        return self._write(Contents.joined([segment.contents for segment in segments]), segments, draft_name)
+        """Raises as `_write`. It does not begin if it would take the room that writes need: it would be tried again and again."""
+        contents = Contents.joined([segment.contents for segment in segments])
+        yield from blocking(lambda: self._store.require_room_for(ID_BYTES * contents.records))
+        return (yield from self._write(contents, segments, draft_name))
 
     def _write(self, contents: Contents, sources: Sequence[Source], draft_name: str) -> Work[Segment]:
-        """Write a segment, a part in each step. Raises DiskFull and SegmentUnusable: nothing of it is used."""
+        """Write a segment, a part in each step. Raises DiskFailed, DiskFull and SegmentUnusable: nothing of it is used."""
         draft = yield from blocking(lambda: self._store.create(draft_name))
         parts, first = encode_segment(contents, sources, filter_bits(contents.files)), contents.files[0]
 
@@ -168,7 +176,7 @@ class Indexer:
             for _ in range(parts_of(contents.records)):
                 yield from blocking(lambda: draft.append_in_pieces(next(parts)))
             return (yield from blocking(publish))
-        except (DiskFull, SegmentUnusable):
+        except (DiskFailed, SegmentUnusable):
             yield from blocking(draft.abandon)
             raise
 

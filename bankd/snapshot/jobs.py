@@ -26,6 +26,7 @@ class SnapshotEvent(Enum):
     HISTORY_DAMAGED = "history_damaged"
     HISTORY_UNREADABLE = "history_unreadable"
     INDEX_DAMAGED = "id_index_damaged"
+    INDEX_NOT_TIDIED = "id_index_not_tidied"
     DAMAGED = "snapshot_damaged"
     RECEIVED = "snapshot_received"
     NOT_RECEIVED = "snapshot_not_received"

@@ -81,7 +81,11 @@ class HistoryStore:
     def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
         """Raise DiskFull unless the files of so many more transfers fit, and leave what the node needs to take writes."""
         written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
-        require_room(self._disk, self.directory, max(0, ROW_BYTES * rows - written), 2 * self._reserve_bytes)
+        self.require_room_for(max(0, ROW_BYTES * rows - written))
+
+    def require_room_for(self, size_bytes: int) -> None:
+        """The same for so many bytes."""
+        require_room(self._disk, self.directory, size_bytes, 2 * self._reserve_bytes)
 
     def copy(self, file: HistoryFile, source: Readable) -> None:
         """Copy a file of another directory. Raises SnapshotDamaged: it is not the one that was listed."""

@@ -59,9 +59,9 @@ def write_backup(directory: Path, files: int, accounts: int, file_rows: int = FI
             writer.add_page(page)
         written.append(writer.seal(number))
         run_blocking(indexer.add(written, collected={written[-1]: ids}))
-        run_blocking(indexer.tidy(written))
         if len(written) % 32 == 0:
             print(f"{len(written)} of {files} history files", file=sys.stderr)
+    run_blocking(indexer.tidy(written))
     members = encode_configuration(Configuration(frozenset({"n1"}), version=CLUSTER_VERSION_NEWEST), {"n1": "n1:1"})
     place = entry.indexes[0], Term(1), entry.times[0], 0, ledger.digest
     snapshot = store.begin(SnapshotHeader(CLUSTER, *place, members, CLUSTER_VERSION_NEWEST, tuple(written)))
@@ -79,9 +79,10 @@ def _entry(row: int, began_ns: int) -> EntryRows:
 def _transfers(first_row: int, accounts: int) -> TransferRows:
     """Those of `workloads.request`, with random UUIDs."""
     sources, targets = workloads.pair(np.arange(first_row, first_row + ROWS_MAX), accounts)
-    no_numbers = Numbers(0, 0, None)
+    no_numbers, uuids = Numbers(0, 0, None), bytearray(os.urandom(16 * ROWS_MAX))
+    uuids[6::16] = b"\x40" * ROWS_MAX  # version 4
     return TransferRows(
-        ids=Ids(no_numbers, Texts(no_numbers, b""), os.urandom(16 * ROWS_MAX)).values(),
+        ids=Ids(no_numbers, Texts(no_numbers, b""), bytes(uuids)).values(),
         sources=array("I", (sources + 1).astype(np.uint32).tobytes()),
         targets=array("I", (targets + 1).astype(np.uint32).tobytes()),
         amounts=array("q", [1]) * ROWS_MAX,

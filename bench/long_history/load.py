@@ -41,9 +41,9 @@ class Bank:
             await trio.sleep(MEMORY_EVERY_S)
 
     async def status(self) -> NodeStatus:
+        """The leader's."""
         leader = await trio.to_thread.run_sync(self.cluster.wait_leader)
-        statuses = [status for _, status in await self.client.cluster.statuses() if isinstance(status, NodeStatus)]
-        return next(status for status in statuses if status.node_id == leader)
+        return await self.client.cluster.node_status(self.cluster.addresses[leader])
 
     async def go_to_end_of_file(self) -> None:
         """Afterwards each load has one snapshot, and ends when a start has the most to apply again."""

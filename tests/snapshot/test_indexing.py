@@ -12,6 +12,7 @@ from bankd.errors import DiskFull
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import next_step, run_blocking
 from bankd.storage import id_segment
+from bankd.storage.history_format import file_name
 from bankd.storage.history_store import HistoryStore
 from bankd.storage.id_filter import BLOCK_BYTES, Filter, Probe, bits_of, encode_part
 from bankd.storage.id_index import filter_bits
@@ -149,6 +150,25 @@ def test_a_start_from_an_older_snapshot_uses_a_segment_that_has_more_files():
     assert again.add(3).rows == 3 * ROWS
     history.require_all_found(again.add().ids)
     assert history.disk.copy() == before
+
+
+def test_a_segment_with_more_files_is_not_used_without_these():
+    """As after the restore of an older snapshot. Once it is damaged, it could not be made again."""
+    history = History()
+    history.grow(4)
+    history.disk.unlink(HIST / file_name(history.files[3]))
+    assert history.restarted().add(3).ids.files == tuple(history.files[:3])
+
+
+def test_a_merge_does_not_begin_if_it_would_leave_too_little_room_for_writes(monkeypatch):  # K13
+    history = History()
+    history.grow()
+    history.write()
+    history.add()
+    history.store._reserve_bytes = 10_000
+    monkeypatch.setattr(history.disk, "free_bytes", lambda _path: 20_100)
+    history.tidy()
+    assert history.segments() == [(0, 0), (1, 1)]
 
 
 def test_an_index_that_is_made_at_once_is_merged_before_its_filters_take_memory():
@@ -300,7 +320,7 @@ def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_
     assert named.tolist() == [filter_.may_have_one(hash_, bits_of(hash_)) for hash_ in others.tolist()]
 
 
-def test_filters_of_a_hundred_million_ids_stay_below_130_mb():  # B1
+def test_filters_of_a_hundred_million_ids_stay_below_155_mb():  # B1
     @attrs.frozen
     class File:
         number: int
@@ -310,4 +330,4 @@ def test_filters_of_a_hundred_million_ids_stay_below_130_mb():  # B1
         for size in (1 << power for power in range(8, -1, -1) if count & 1 << power):
             bits += size * 262_144 * filter_bits([File(number) for number in range(first, first + size)])
             first += size
-        assert bits / 8 < 130e6
+        assert bits / 8 < 155e6

@@ -236,6 +236,18 @@ def test_a_history_file_that_cannot_be_read_for_a_moment_counts_again_when_it_ca
     assert node.manager.history.unusable == {}
 
 
+def test_a_merge_of_the_index_that_cannot_open_a_file_is_left_for_later(tmp_path, bank, monkeypatch):
+    node = Node(tmp_path / "n1")
+    node.take(bank.ledger)
+
+    def refuse(self, path):
+        raise DiskFailed(f"{path}: create failed: Too many open files")
+
+    monkeypatch.setattr(OsDisk, "create", refuse)
+    run_blocking(node.manager.history.tidying.next_work())
+    assert node.logged == [SnapshotEvent.INDEX_NOT_TIDIED]
+
+
 def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earlier(tmp_path, bank):
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)

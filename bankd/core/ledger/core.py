@@ -326,7 +326,7 @@ class FrozenState:
 
     @property
     def first_request(self) -> int:
-        """The same for requests."""
+        """The first request that is in memory."""
         return self._openings.first_row
 
     @property

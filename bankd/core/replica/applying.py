@@ -95,6 +95,7 @@ class Applier:
         self.ledger = ledger
         self.backlog.clear()
         self.wanted: RowsWanted | None = None  # the first entry of the backlog needs them
+        self._decoded: Batch | None = None  # that entry, until it is applied
         self._rows_supplied = 0
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
         self.applied_term = applied.term
@@ -180,10 +181,10 @@ class Applier:
         """Apply one entry, or set `wanted`. Return the number of its commands."""
         ours = self._writes.take_proposed(entry.index, entry.term)
         if ours is None:
-            batch = self._codec.decode(entry.body, self._codec.version_max)
+            batch, self._decoded = self._decoded or self._codec.decode(entry.body, self._codec.version_max), None
             decided = self.ledger.apply(entry.index, batch.time_ns, batch.commands)
             if isinstance(decided, RowsWanted):
-                self.wanted = decided
+                self.wanted, self._decoded = decided, batch
                 return 0
             self._raise_version(batch.version)
             return len(batch.commands)

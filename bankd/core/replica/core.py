@@ -290,7 +290,13 @@ class Replica:
                 if self.leads:
                     self._comparison.start(self.ledger.applied_index)
                 if self._unreadable is not None and self.is_stuck:
-                    self._history.want(self._unreadable, for_entry=True)
+                    self._want_again(self._unreadable)
+
+    def _want_again(self, wanted: RowsWanted) -> None:
+        if wanted.filed is self.ledger.filed:
+            self._history.want(wanted, for_entry=True)
+        else:  # the ledger has other files now, perhaps with another index. The entry asks by itself
+            self._applier.wanted = None
 
     def _expire(self) -> None:
         leader_id = self.raft.leader_id

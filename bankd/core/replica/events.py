@@ -218,7 +218,7 @@ class SnapshotReceived:
 
 @frozen
 class HistoryRead:
-    """What the replica wanted from history files: rows by number, or a page. None: a file cannot be read."""
+    """What the replica wanted from history files: the rows under some ids, or a page. None: a file cannot be read."""
 
     wanted: Wanted
     result: RowsRead | PageRead | None

@@ -48,7 +48,7 @@ class FiledGroup(Group):
 
     def file(self):
         """A snapshot of n1 is durable, with its history files."""
-        self.step(N1, Calls((SnapshotCall("snapshot", 0, NEVER_NS),)))
+        self.step(N1, Calls((SnapshotCall(f"snapshot {len(self.answers)}", 0, NEVER_NS),)))
         due = self.snapshots_due[N1][-1]
         self.step(N1, SnapshotSealed(SnapshotRef(due.index, due.term, 100, b"c" * 16), 0, self.files.take(due.state)))
         while self.replicas[N1].ledger.can_forget:
@@ -308,6 +308,19 @@ def test_an_entry_whose_rows_cannot_be_read_waits_and_is_tried_again(group):
     group.bring()
     assert group.answers["again"].details[0].repeated
     assert not group.replicas[N1].is_stuck
+
+
+def test_an_entry_that_is_tried_again_asks_the_files_that_the_ledger_has_then(group):
+    for number in range(FILED):
+        group.submit(f"u{number}")
+    group.write(N1, "again", transfer("t3", "a", "b", 1))
+    group.settle()
+    group.fail()
+    group.file()
+    group.pass_ticks(N1, COMPARE_TICKS)
+    assert [wanted.filed.rows for _, wanted in group.wanted] == [2 * FILED]
+    group.bring()
+    assert group.answers["again"].details[0].repeated
 
 
 def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch):  # K3
