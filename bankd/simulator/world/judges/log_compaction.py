@@ -92,7 +92,7 @@ class LogCompaction:
                 text = f"finds {left} files of its log that hold nothing after {before.deleted_index}"
                 raise node.violation("B1", text)
         self._lost_power.discard(node.name)
-        self._processes[node.name] = ProcessSnapshots(self._milestones(node.applied_index))
+        self._processes[node.name] = ProcessSnapshots(self._milestones(node, node.applied_index))
 
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
         """The records of the node are those after the turn."""
@@ -106,7 +106,7 @@ class LogCompaction:
         delayed += self._delayed(process)  # a follower may have answered in this turn
         wrong = self._check_events(node, process, replica, events, delayed)
         if effects.snapshot_due is not None:
-            wrong = wrong or self._check_begun(process, events, effects.snapshot_due.index)
+            wrong = wrong or self._check_begun(node, process, events, effects.snapshot_due.index)
             process.in_progress, process.begun_ns = effects.snapshot_due.index, self._cluster.now_ns
             state = effects.snapshot_due.state
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
@@ -114,18 +114,19 @@ class LogCompaction:
                 self._history_file_rows
             )
             process.taking_ns_max = self._taking_ns_max + new_files * self._history_file_ns
-            process.milestones = self._milestones(process.in_progress)
+            process.milestones = self._milestones(node, process.in_progress)
         wrong = wrong or self._check_pace(node, process, is_forgetting=replica.snapshots.can_forget)
         if wrong is not None:
             raise node.violation("B1", wrong)
 
-    def _milestones(self, index: LogIndex) -> int:
+    def _milestones(self, node: NodeRecord, index: LogIndex) -> int:
         """The number of milestones up to there. Each entry is a part of the way to the next one, and so are its bytes."""
         entries, size_bytes = index, self._bank.commands_bytes[index]
         way = entries * self._bytes_max + size_bytes * self._entries_max
         while len(self._file_milestones) <= index:
             self._file_milestones.append(self._file_milestones[-1] + self._passes_step(len(self._file_milestones)))
-        return way // (self._entries_max * self._bytes_max) + self._file_milestones[index]
+        of_files = self._file_milestones[index] if node.version_max >= HISTORY_SINCE else 0
+        return way // (self._entries_max * self._bytes_max) + of_files
 
     def _passes_step(self, index: int) -> bool:
         """Whether an entry brings the entries, transfers or requests of a cluster with history files to a multiple of their step."""
@@ -138,10 +139,12 @@ class LogCompaction:
         has_files = index > 0 and self._cluster.chain.configuration_at(index).members.version >= HISTORY_SINCE
         return (index, *self._bank.counts[index][:2]) if has_files else (0, 0, 0)
 
-    def _check_begun(self, process: ProcessSnapshots, events: Sequence[Event], index: LogIndex) -> str | None:
+    def _check_begun(
+        self, node: NodeRecord, process: ProcessSnapshots, events: Sequence[Event], index: LogIndex
+    ) -> str | None:
         if process.in_progress is not None:
             return f"begins a snapshot, and one at {process.in_progress} is in progress"
-        is_due = self._milestones(index) > self._milestones(LogIndex(index - 1))
+        is_due = self._milestones(node, index) > self._milestones(node, LogIndex(index - 1))
         if not is_due and not any(isinstance(event, ChunkRead) and event.data is None for event in events):
             return f"begins a snapshot at {index}, where none is due"
         return None
@@ -160,7 +163,7 @@ class LogCompaction:
                 process.in_progress = None
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 process.deleted_index = event.covered_index
-                process.milestones = max(process.milestones, self._milestones(event.snapshot.index))
+                process.milestones = max(process.milestones, self._milestones(node, event.snapshot.index))
                 due = min([event.covered_index, node.stable_index, *delayed])
                 if replica.raft.base_index < due:
                     wrong = f"keeps its log from {replica.raft.base_index} on, and two snapshots cover {due} of it"
@@ -192,7 +195,7 @@ class LogCompaction:
     def _check_pace(self, node: NodeRecord, process: ProcessSnapshots, *, is_forgetting: bool) -> str | None:
         taking_ns = self._cluster.now_ns - process.begun_ns
         if process.in_progress is None:
-            if self._milestones(node.applied_index) > process.milestones and not is_forgetting:
+            if self._milestones(node, node.applied_index) > process.milestones and not is_forgetting:
                 return f"has applied {node.applied_index}, and begins no snapshot that became due up to there"
         elif taking_ns > process.taking_ns_max and not self._had_faults(node.name):
             return f"began a snapshot at {process.in_progress} {taking_ns // 1_000_000} ms ago"
