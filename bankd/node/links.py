@@ -10,7 +10,7 @@ Rules
   flood of calls. Beyond it, a call is refused before it is sent.
 - A connection whose TLS keys have carried much is replaced once no forwarded call waits on it. Until then it forwards no more.
 - A peer that leaves pings unanswered is gone, whatever TCP believes (`Keepalive`; tests/FAULTS.md, N06, N07).
-- Only links restart: at once after a connection that lasted, then with growing pauses. A failure that comes again is counted
+- Only links restart: at once after a connection that lasted, then with growing pauses, which a new start of the peer ends. A failure that comes again is counted
   (logging_setup.py) until the link is up.
 - If no process listens any more where the peer was, its process has ended. A follower then replaces its leader without waiting for
   the election timeout (core/raft/election.py). A peer that does not answer says nothing of the kind: it may be suspended.
@@ -39,7 +39,7 @@ from bankd.node.sender import FrameSender
 from bankd.node.sockets import is_refused
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Transport
-from bankd.types import NodeId
+from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Feature, Hello, check_program
 from bankd.wire.methods import Method
@@ -107,6 +107,8 @@ class PeerLink:
         self._lost_s = 0.0  # since when there is no connection
         self._attempts = 0  # since REDIAL_S after that
         self._attempt_scope = trio.CancelScope()
+        self._pause_scope = trio.CancelScope()
+        self._dialled_by: Start | None = None
         if peer not in failures and len(failures) >= FAILURES_MAX:
             del failures[next(iter(failures))]
         self._failures = failures.setdefault(peer, RateLimitedLog(log, trio.current_time))
@@ -184,6 +186,12 @@ class PeerLink:
         self.sender = None
         self._attempt_scope.cancel()
 
+    def peer_dialled(self, start: Start) -> None:
+        """The peer has connected to this node. If it has just started, it waits for this link to learn what is committed."""
+        if start != self._dialled_by:
+            self._dialled_by = start
+            self._pause_scope.cancel()
+
     # The task
 
     async def run(self) -> None:
@@ -210,7 +218,8 @@ class PeerLink:
             lasted = trio.current_time() - began_s > RETRY_S_MAX
             pause_s = 0.0 if lasted else min(max(2 * pause_s, RETRY_S_MIN), RETRY_S_MAX)
             # Half of the pause is drawn, so that nodes started together do not dial in step.
-            await trio.sleep(pause_s * (0.5 + self._environment.random.below(500) / 1000))
+            with trio.CancelScope() as self._pause_scope:
+                await trio.sleep(pause_s * (0.5 + self._environment.random.below(500) / 1000))
 
     async def _connect_and_run(self) -> None:
         decoder = FrameDecoder(FRAME_BYTES_MAX)

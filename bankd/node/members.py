@@ -115,6 +115,8 @@ class Members:
         if theirs.node_id not in book.addresses and (address := self._address_in(theirs)):
             book.unlisted_peers[theirs.node_id] = address
             self.update_links()
+        if (link := self.links.get(theirs.node_id)) is not None:
+            link.peer_dialled(theirs.start)
 
     def record_version(self, theirs: Hello) -> None:
         """Remember what a node reads, in case it is to be added, and which version the cluster has."""

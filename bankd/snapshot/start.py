@@ -173,7 +173,9 @@ def open_disk(
         place = None if restored is None else (restored.snapshot.index, restored.snapshot.term)
         found = attrs.evolve(found, voters=_voters(config, peers, restored), snapshot=place)
         try:
-            wal, recovered = Wal.open(disk, data_dir.wal_dir, identity, options, covered_index, start, report)
+            wal, recovered = Wal.open(
+                disk, data_dir.wal_dir, identity, options, covered_index, start, report, store.covered_index
+            )
         except LogDamaged as damage:
             decision = decide_start(found)
             unusable = [f"{one.name}: {one.reason}" for one in store.damaged]  # perhaps only a history file is missing

@@ -20,7 +20,6 @@ from bankd.storage.history_format import PAGE_ENTRIES
 from bankd.types import TransferStatus
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
-_ROW_BITS: Final = np.uint64(32)
 
 Balances = npt.NDArray[np.int64]  # by account number
 
@@ -49,28 +48,31 @@ class AccountColumns:
 
     def pages(self, first_row: int, balances: Balances) -> Iterator[EncodedPage]:
         """Return the pages of the table of rows from `first_row` on. `balances`: before the first row; afterwards they are those after the last one."""
-        sources, targets = (np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets))
-        has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
-        moved = np.where(has_moved, np.frombuffer(b"".join(self._amounts), np.int64), 0)
-        rows = np.arange(first_row, first_row + len(sources), dtype=np.uint64)
-        accounts = np.concatenate((sources, targets)).astype(np.uint64)
-        is_known = accounts != NO_ACCOUNT
-        keys = (accounts << _ROW_BITS | np.concatenate((rows, rows)))[is_known]
-        if not len(keys):  # no transfer of the file names an account that exists
+        accounts, entry_rows, sums = self._entries(first_row)
+        if not len(accounts):  # no transfer of the file names an account that exists
             return iter(())
-        order = np.argsort(keys)
-        keys = keys[order]
-        accounts, entry_rows = keys >> _ROW_BITS, keys & np.uint64(0xFFFFFFFF)
-        # Sums may pass 64 bits on the way. They wrap around, and the differences are right again.
-        sums = np.cumsum(np.concatenate((-moved, moved))[is_known][order])
         is_first = np.concatenate(([True], accounts[1:] != accounts[:-1]))[: len(accounts)]
         firsts = np.flatnonzero(is_first)
-        before = np.concatenate((np.zeros(1, np.int64), sums))[firsts]
-        offsets = balances[accounts[firsts]] - before
-        held = sums + np.repeat(offsets, np.diff(np.append(firsts, len(accounts))))
+        before = np.where(firsts > 0, sums[firsts - 1], 0)
+        held = np.repeat(balances[accounts[firsts]] - before, np.diff(np.append(firsts, len(accounts))))
+        held += sums
         lasts = np.append(firsts[1:], len(accounts)) - 1
         balances[accounts[firsts]] = held[lasts]
         return _cut(accounts, entry_rows, held)
+
+    def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
+        """Return the account and the row of each entry, in order, and the sum of what all entries up to it have moved.
+
+        A node has the most transfers in memory at this moment. So the arrays are few and narrow: they take some 20 MB at once.
+        """
+        sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
+        accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
+        places = accounts.argsort(kind="stable")[np.count_nonzero(accounts == NO_ACCOUNT) :].astype(np.uint32)
+        has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
+        moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]
+        np.negative(moved, out=moved, where=places & 1 == 0)
+        # Sums may pass 64 bits on the way. They wrap around, and the differences are right again.
+        return accounts[places], (places >> 1) + np.uint32(first_row), moved.cumsum(out=moved)
 
 
 def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[Any]) -> Iterator[EncodedPage]:

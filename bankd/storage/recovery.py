@@ -120,7 +120,9 @@ class LogReader:
     `damaged` and `foreign` raise; a subclass may note the damage instead. Then what follows is read, but no longer applied.
     """
 
-    def __init__(self, owner: Owner | None) -> None:
+    def __init__(self, owner: Owner | None, first_needed: LogIndex = FIRST_INDEX) -> None:
+        """Entries before `first_needed` are checked and dropped, as if their segments had been deleted."""
+        self._first_needed = first_needed
         self.owner = owner
         self.hard_state = HardState()
         self.entries: list[Entry] = []
@@ -262,8 +264,11 @@ class LogReader:
             return f"an entry of term {term_before} or later, not of {entry.term}"
         if entry.index <= self.base_index:  # it replaced what was in a segment that is deleted
             self._begin_after(LogIndex(entry.index - 1), Term(0))
-        del self.entries[entry.index - self.base_index - 1 :]
-        self.entries.append(entry)
+        if entry.index < self._first_needed:
+            self._begin_after(entry.index, entry.term)
+        else:
+            del self.entries[entry.index - self.base_index - 1 :]
+            self.entries.append(entry)
         self.entries_read += 1
         return None
 
@@ -284,8 +289,9 @@ def read_log(
     identity: Identity,
     covered_index: LogIndex = LogIndex(0),
     report: Report = no_report,
+    first_needed: LogIndex = FIRST_INDEX,
 ) -> LogRead:
-    """Read the whole log in `directory`. Holds one segment's bytes and all entries in memory.
+    """Read the whole log in `directory`. Holds one segment's bytes in memory, and the entries from `first_needed` on.
 
     `covered_index`: a snapshot covers the entries up to there, so that the log need not hold them.
 
@@ -294,7 +300,7 @@ def read_log(
       DataDirForeign: a segment is another node's, or a newer program's.
       DiskFailed: reading failed.
     """
-    log, sizes = LogReader(Owner.of(identity)), dict[str, int]()
+    log, sizes = LogReader(Owner.of(identity), first_needed), dict[str, int]()
     names = segment_names(disk, directory)
     if not names:
         raise damaged(directory, 0, "at least one segment: a log was begun here")
@@ -303,6 +309,7 @@ def read_log(
         data = read_file(disk, directory / name)
         log.read_segment(directory / name, data, is_last=name == names[-1])
         sizes[name] = len(data)
+        del data  # before the next one is read
     report("files of the log read", len(names), len(names))
     end = log.end
     assert end is not None, "damage was not raised"

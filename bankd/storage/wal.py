@@ -45,7 +45,7 @@ from bankd.storage.records import (
     encode_seal,
     padded_size,
 )
-from bankd.storage.recovery import LogRead, Recovered, read_file, read_log, segment_names
+from bankd.storage.recovery import FIRST_INDEX, LogRead, Recovered, read_file, read_log, segment_names
 from bankd.storage.scan import is_zero
 from bankd.storage.segment import PreallocatedSegment, SegmentHeader, begin, damaged, first_index_of, write_zeros
 from bankd.storage.state_file import FIRST_START, STATE_BYTES, NewStart, StateFile, find_lost_vote, read_state
@@ -154,10 +154,12 @@ class Wal:
         covered_index: LogIndex = LogIndex(0),
         start: NewStart = FIRST_START,
         report: Report = no_report,
+        first_needed: LogIndex = FIRST_INDEX,
     ) -> tuple["Wal", Recovered]:
         """Read the log, cut off an unfinished last write, and make everything that is answered durable, names included.
 
-        `covered_index`: a durable snapshot covers the entries up to there, so that the log need not hold them.
+        `covered_index`: a durable snapshot covers the entries up to there, so that the log need not hold them. `first_needed`: at most that; earlier
+        entries are not returned. The two segments that always stay may have 100 MB of them.
 
         Raises:
           LogDamaged: damage that no unfinished write explains, or a term or a vote that the log has lost; nothing was
@@ -165,7 +167,7 @@ class Wal:
           DataDirForeign: a segment is another node's, or a newer program's.
           DiskFailed, DiskFull.
         """
-        read = read_log(disk, directory, identity, covered_index, report)
+        read = read_log(disk, directory, identity, covered_index, report, first_needed)
         hard_state = read.recovered.hard_state
         found = read_state(disk, directory, identity)
         if (expected := find_lost_vote(hard_state, found)) is not None:

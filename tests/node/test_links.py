@@ -16,6 +16,7 @@ from bankd.node.links import FORWARDING_BYTES_MAX, REDIAL_S, PeerLink
 from bankd.node.receiver import Receiver
 from bankd.node.sender import FrameSender
 from bankd.simulator.world.random import Stream
+from bankd.types import Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
@@ -220,6 +221,17 @@ async def test_link_that_breaks_dials_at_once_and_reports_if_no_process_listens_
     assert trio.current_time() == began_s
     assert peer.refused == ([PEER] if is_reported else [])
     assert peer.link.connected is (answer is None)
+
+
+async def test_peer_that_has_started_again_is_dialled_without_the_rest_of_a_pause_but_only_once(autojump_clock, peer):
+    peer.answer = refuse
+    await peer.stream.aclose()
+    await trio.sleep(5)
+    peer.dialled.clear()
+    for _ in range(3):
+        peer.link.peer_dialled(Start(7, 2, 99))
+        await wait_all_tasks_blocked()
+    assert peer.dialled == ["n2:1"]
 
 
 async def test_lost_peer_is_dialled_where_it_was_before_its_other_addresses(autojump_clock, peer):  # P01

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
 from bankd.storage.disk import OsDisk
+from bankd.storage.recovery import read_log
 from bankd.storage.wal import Wal
 from tests.storage.histories import (
     DIRECTORY,
@@ -38,6 +39,14 @@ def test_history_over_several_segments_reads_back(tmp_path):
     write_history(OsDisk(), tmp_path, history, tiny())
     assert len(list(tmp_path.glob("*.wal"))) > 2
     assert recovered_state(reopen(OsDisk(), tmp_path)) == states(history)[-1]
+
+
+@pytest.mark.parametrize("first_needed", [1, 3, 4, 5])
+def test_entries_that_are_not_needed_are_dropped_while_the_log_is_read(first_needed):
+    disk = new_disk()
+    write_history(disk, DIRECTORY, [append(entry(index)) for index in (1, 2, 3, 4, 5, 2, 3, 4, 5)], tiny())
+    read = read_log(disk, DIRECTORY, IDENTITY, 5, first_needed=first_needed).recovered
+    assert (read.base_index, read.entries) == (first_needed - 1, reopen(disk, DIRECTORY).entries[first_needed - 1 :])
 
 
 def test_batch_larger_than_any_segment_is_kept_whole():
