@@ -48,8 +48,8 @@ async def measure(millions: int, *, generated: bool) -> str:
         rows = await _compare(new, long)
         if not generated:
             rows += await _compare_with_released(new)
+            rows.append(["a new node has everything after (s)", "", number(await long.join_s()), ""])
         rows += _sizes(long, (await long.status()).transfers)
-        rows.append(["a new node has everything after (s)", "", number(await long.join_s()), ""])
         rows.append(
             ["most anonymous memory of a node (MB)", *[number(one.memory_max / 1e6) for one in (new, long)], ""]
         )
