@@ -124,7 +124,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md again, and 
 	$(PY) -m bench.many_connections --page docs/performance.md
 	$(PY) -m bench.time_shares --page docs/performance.md
 	$(PY) -m bench.grpc_load --rounds 3 --page docs/performance.md
-	$(PY) -m bench --rounds 2 --million 0 --page docs/performance.md
+	$(PY) -m bench --rounds 2 --page docs/performance.md
 	$(PY) -m bench --tls --rounds 2 --page docs/performance.md
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.

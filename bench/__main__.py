@@ -99,7 +99,7 @@ async def measure_reads(table: Table, client: BankClient, least: Baselines, seco
     table.add("linearizable reads, 64 callers", "/s", many.per_second, "echo, 64 callers", least.echoes_per_second)
 
 
-async def measure(cluster: LocalCluster, directory: Path, rounds: int, seconds: float, million: float) -> Table:
+async def measure(cluster: LocalCluster, directory: Path, rounds: int, seconds: float) -> Table:
     table = Table()
     async with BankClient(cluster.endpoints, cluster=cluster.name, timeout_s=30) as client:
         await workloads.open_accounts(client)
@@ -114,9 +114,6 @@ async def measure(cluster: LocalCluster, directory: Path, rounds: int, seconds: 
                 least = await measure_baselines(table, directory, port, seconds)
                 await measure_transfers(table, client, cluster, least, seconds)
                 await measure_reads(table, client, least, seconds)
-        if million:
-            grown = await workloads.bytes_per_million(client, cluster, million)
-            table.add("memory per million transfers, a node", "MB", grown / 1e6)
     return table
 
 
@@ -139,9 +136,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__.partition("\n")[0] if __doc__ else "")
     parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="how long each workload runs in a round (2)")
-    parser.add_argument(
-        "--million", type=float, default=1.0, help="how many million transfers the memory figure makes (1)"
-    )
     parser.add_argument("--tls", action="store_true", help="measure only what TLS costs, as a ratio to plain text")
     page.add_option(parser)
     options = parser.parse_args(argv)
@@ -149,7 +143,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         page.publish(options.page, "python -m bench --tls", tls.measure(options.rounds, options.seconds).text())
         return 0
     with workloads.started_cluster() as cluster:
-        table = trio.run(measure, cluster, cluster.directory, options.rounds, options.seconds, options.million)
+        table = trio.run(measure, cluster, cluster.directory, options.rounds, options.seconds)
     if disks.MEMORY.is_dir():
         with disks.fixed_speed_cluster() as cluster:
             trio.run(measure_fixed_speed, table, cluster, options.rounds, options.seconds)

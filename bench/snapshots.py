@@ -10,7 +10,7 @@ Three nodes with fsync on, the client beside them on the same machine. One story
 4. One more is provoked, and nothing moves beside it.
 
 `--every` is the nodes' `snapshot_every`. It must leave time without a snapshot, or there is nothing to compare with.
-What an account takes is counted to the transfers: that is what a disk and a memory must hold.
+`bench.long_history` has memory, disk space, and the cost of history files.
 """
 
 import argparse
@@ -31,15 +31,11 @@ import trio
 
 from bankctl.load_generator import for_each
 from bankd.client import BankClient, TransferRequest
-from bankd.core.ledger.restore import LedgerBuilder
 from bankd.demo.local_cluster import LocalCluster, Process, answers
-from bankd.storage.disk import OsDisk
-from bankd.storage.snapshot_store import SnapshotStore
 from bankd.types import NodeId
-from bankd.wire.snapshot_rows import decode_blocks
 from bench.table import Table
-from bench.watch import Span, Watch, files_bytes
-from bench.workloads import BATCH, BATCH_CALLERS, resident_bytes
+from bench.watch import Span, Watch
+from bench.workloads import BATCH, BATCH_CALLERS
 
 CALL_S_MAX: Final = 60.0
 LOOK_EVERY_S: Final = 0.005
@@ -68,7 +64,6 @@ class Bench:
         self._away = away
         self._leader = NodeId("")
         self._numbers = iter(range(size.transfers, 1 << 60))
-        self._empty_bytes = 0
         self._random = Random(1)
 
     # 1. Fill
@@ -80,7 +75,6 @@ class Bench:
         away.kill()
         self._leader = await trio.to_thread.run_sync(self._cluster.wait_leader)
         await for_each(range(size.accounts), self._open)
-        self._empty_bytes = resident_bytes(self._cluster.nodes[self._leader].pid)
         began = time.perf_counter()
         await for_each(range(size.transfers // BATCH), self._record, BATCH_CALLERS)
         self.table.add("recording the transfers", "/s", size.transfers / (time.perf_counter() - began))
@@ -110,30 +104,7 @@ class Bench:
         await self._client.cluster.digest(wanted, endpoint=away.address, timeout_s=CALL_S_MAX)  # once it is applied
         table.add("rejoin by snapshot", "s", time.perf_counter() - began)
         assert away.terminate() == 0
-        self._split(self._cluster.directory / self._away / "snap", self.table)
         table.add("start from a snapshot", "s", await start_s(away))
-        grown = resident_bytes(away.pid) - self._empty_bytes
-        table.add("  its memory, per million transfers", "MB", grown / self._size.transfers)
-
-    def _split(self, directory: Path, table: Table) -> None:
-        """What a start does with its snapshot, here, one part after the other."""
-        with self._cluster.client() as client:
-            cluster_id = client.cluster.node_status().cluster_id
-        store = SnapshotStore.open(OsDisk(), directory, cluster_id)
-        reader = store.open_snapshot(store.snapshots[0])
-        began = time.perf_counter()
-        bodies = list(reader.chunks())
-        was_read = time.perf_counter()
-        blocks = [block for body in bodies for block in decode_blocks(body)]
-        was_decoded = time.perf_counter()
-        builder = LedgerBuilder()
-        for block in blocks:
-            builder.add(block)
-        builder.finish()
-        reader.close()
-        table.add("  reading, checking, decompressing", "s", was_read - began)
-        table.add("  decoding", "s", was_decoded - was_read)
-        table.add("  building", "s", time.perf_counter() - was_decoded)
 
     # 3. Commits beside snapshots
 
@@ -149,7 +120,6 @@ class Bench:
                 value = quantile_ms(beside, share)
                 self.table.add(f"{who}, beside a snapshot, {words}", "ms", value, "that without", baseline)
             self.table.add(f"a snapshot beside {who}", "s", during.seconds)
-        self._add_room(watch)
 
     # 4. No transfers
 
@@ -161,25 +131,6 @@ class Bench:
                 moving.cancel_scope.cancel()
             await watch.wait_ended()
         self.table.add("a snapshot, idle", "s", watch.spans(self._leader)[-1].seconds)
-
-    async def sums(self) -> None:
-        """What has gathered in the end."""
-        leader, table = self._leader, self.table
-        transfers = (await self._client.cluster.node_status(self._cluster.addresses[leader])).transfers
-        directory = self._cluster.directory / leader
-        newest = max((directory / "snap").glob("*.snap")).stat().st_size
-        grown = resident_bytes(self._cluster.nodes[leader].pid) - self._empty_bytes
-        table.add("transfers recorded in the end", "", transfers)
-        table.add("newest snapshot", "MB", newest / 1e6)
-        table.add("  per transfer", "bytes", newest / transfers)
-        table.add("both snapshots and the log, per transfer", "bytes", files_bytes(directory) / transfers)
-        table.add("  of which the log", "bytes", files_bytes(directory / "wal") / transfers)
-        table.add("memory per million transfers, a node", "MB", grown / transfers)
-
-    def _add_room(self, watch: Watch) -> None:
-        snapshots = sorted((self._cluster.directory / self._leader / "snap").glob("*.snap"))
-        newest = snapshots[-1].stat().st_size
-        self.table.add("most room that a node took", "MB", watch.bytes_max / 1e6, "its newest snapshot", newest / 1e6)
 
     # Traffic
 
@@ -241,7 +192,6 @@ async def measure(cluster: LocalCluster, size: Size, rounds: int) -> Table:
             ("one caller", partial(bench.commits, 1, rounds)),
             ("many callers", partial(bench.commits, CROWD, rounds)),
             ("idle", bench.idle),
-            ("sums", bench.sums),
         ):
             print(name, file=sys.stderr, flush=True)
             await part()
@@ -254,7 +204,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--accounts", type=int, default=100_000, help="opened one by one (100,000)")
     parser.add_argument("--transfers", type=int, default=1_000_000, help="recorded in batches of 1,000 (1,000,000)")
-    parser.add_argument("--rounds", type=int, default=4, help="how many snapshots are taken under each load (4)")
+    parser.add_argument("--rounds", type=int, default=3, help="how many snapshots are taken under each load (3)")
     parser.add_argument("--every", type=int, default=8_000, help="log entries from snapshot to snapshot (8,000)")
     options = parser.parse_args(argv)
     settings = {"storage": f'min_free = "0B"\nsnapshot_every = {options.every}\nsnapshot_every_size = "1TiB"'}

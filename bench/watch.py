@@ -1,4 +1,4 @@
-"""See from outside when nodes take snapshots, and how much room they take: by looking at their directories.
+"""See from outside when nodes take snapshots: by looking at their directories.
 
 A snapshot is in progress for as long as its draft is there. Two snapshots on different nodes that overlap are one phase:
 who waits for a quorum waits beside either.
@@ -16,7 +16,6 @@ import trio
 from bankd.types import NodeId
 
 LOOK_EVERY_S: Final = 0.004
-SIZED_EVERY: Final = 16  # looks: adding up a directory takes longer
 DRAFT: Final = Path("snap", "writing.tmp")
 
 
@@ -36,10 +35,9 @@ class Span:
 
 
 class Watch:
-    """`run` it beside what is watched. `bytes_max` is the most that any node's directory held."""
+    """`run` it beside what is watched."""
 
     def __init__(self, directory: Path, node_ids: Sequence[NodeId]) -> None:
-        self.bytes_max = 0
         self._directories = {node_id: directory / node_id for node_id in node_ids}
         self._spans: dict[NodeId, list[Span]] = {node_id: [] for node_id in node_ids}
         self._began: dict[NodeId, float] = {}
@@ -57,12 +55,8 @@ class Watch:
             yield Span(last.ended, phase.began), phase
 
     async def run(self) -> None:
-        looks = 0
         while True:
             self._look()
-            if looks % SIZED_EVERY == 0:
-                self.bytes_max = max(self.bytes_max, *map(files_bytes, self._directories.values()))
-            looks += 1
             await trio.sleep(LOOK_EVERY_S)
 
     async def wait_begun(self) -> None:
@@ -105,15 +99,3 @@ def merged(spans: Sequence[Span]) -> list[Span]:
         else:
             phases.append(span)
     return phases
-
-
-def files_bytes(directory: Path) -> int:
-    """What all files below a directory hold; those that go away meanwhile count as nothing."""
-    return sum(map(_size_of, directory.rglob("*")))
-
-
-def _size_of(path: Path) -> int:
-    try:
-        return path.stat().st_size if path.is_file() else 0
-    except FileNotFoundError:
-        return 0

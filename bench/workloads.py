@@ -197,14 +197,6 @@ async def has_applied(client: BankClient, address: str, index: int) -> bool:
     return True
 
 
-def resident_bytes(pid: int) -> int:
-    """The resident set of a process, from the kernel."""
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("VmRSS:"):
-            return int(line.split()[1]) * 1024
-    raise ProcessLookupError(f"process {pid} has no memory of its own")
-
-
 async def record(client: BankClient, transfers: int, accounts: int = ACCOUNTS) -> None:
     """Make so many transfers, in batches."""
 
@@ -212,12 +204,3 @@ async def record(client: BankClient, transfers: int, accounts: int = ACCOUNTS) -
         await client.transfer_many([request(row, accounts) for row in range(first, first + BATCH)], batch_size=BATCH)
 
     await for_each(range(0, transfers, BATCH), send, BATCH_CALLERS)
-
-
-async def bytes_per_million(client: BankClient, cluster: LocalCluster, million: float = 1.0) -> float:
-    """How much the largest node grew, scaled to a million recorded transfers (made in batches, UUID ids)."""
-    pids = [node.pid for node in cluster.nodes.values()]
-    before = [resident_bytes(pid) for pid in pids]
-    await record(client, int(million * 1_000_000))
-    grown = max(resident_bytes(pid) - old for pid, old in zip(pids, before, strict=True))
-    return grown / million

@@ -9,7 +9,7 @@ A snapshot is sound if its bytes are those that were sealed, its rows form a val
 the chunks checks the bytes (storage/). This module checks the rest, for every caller that starts from a snapshot, receives, verifies, shows,
 saves or restores one. Index, time and digest of the header are compared with the rows, so a file whose parts belong to different states is refused.
 
-Limits: the whole ledger is held in memory, about 250 MB for a million transfers. A snapshot alone cannot prove that its digest is the right
+Limits: what is not in history files is held in memory, about 250 MB for a million transfers. A snapshot alone cannot prove that its digest is the right
 one; the digests of the other nodes at its index can.
 """
 
