@@ -124,11 +124,13 @@ class RestartState:
     """What the node learned in this process, and needs when it restarts within it.
 
     `starts_seen`: for each peer that refused this node as an older copy, how many starts of it the peer had seen.
+    `wrong_states`: how often its state differed from that of the others. They may not have noticed, so it goes on counting that itself.
     """
 
     loss: MustRefill | None = None
     starts_seen: dict[NodeId, int] = attrs.field(factory=dict)
     admission: Admission | None = None
+    wrong_states: int = 0
 
 
 async def serve(
@@ -191,6 +193,7 @@ async def _serve_and_restart(process: _Process) -> None:
             if restart.loss is None:
                 log.warning("restarts node=%s why=%r", process.config.node.id, str(why))
             else:
+                restart.wrong_states += not restart.loss.copied  # all other losses are those of a data directory
                 log.error("begins_anew node=%s why=%r", process.config.node.id, str(why))
             del why
         collect_frozen_objects()  # two states may not fit into the memory
@@ -210,6 +213,7 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
         undo.callback(opened.close)
         wal, identity = opened.wal, opened.identity
         node = _make_node(config, environment, opened, restart.starts_seen)
+        node.counters.digest_differences = restart.wrong_states
         node.snapshot_manager.report = health.long_steps.report
         limits = _connection_limits(config, open_files_max, len(node.links))
         listeners = await _listen(environment, shutdown, config.listen.address)
