@@ -16,6 +16,16 @@ from typing import Final
 
 END: Final = "<!-- end of figures -->"
 LOAD_BEFORE: Final = os.getloadavg()[0]  # when this program began
+STOLEN_SHOWN_MIN: Final = 0.02
+
+
+def _ticks() -> tuple[int, int]:
+    """The time of all processors so far, and how much of it a host gave to other virtual machines (proc_stat(5))."""
+    ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+    return sum(ticks), ticks[-1]
+
+
+TICKS_BEFORE: Final = _ticks()
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +55,11 @@ def conditions() -> str:
         platform.machine()
     ]
     linux = ".".join(platform.release().split(".")[:2])
+    passed, stolen = (now - before for now, before in zip(_ticks(), TICKS_BEFORE, strict=True))
+    taken = (
+        f" Other virtual machines took {stolen / passed:.0%} of the time." if stolen > STOLEN_SHOWN_MIN * passed else ""
+    )
     return (
         f"Measured on {date.today():%Y-%m-%d}: {os.cpu_count()} processors ({models[0]}), Linux {linux}, "
-        f"Python {platform.python_version()}, load {LOAD_BEFORE:.1f} before."
+        f"Python {platform.python_version()}, load {LOAD_BEFORE:.1f} before.{taken}"
     )
