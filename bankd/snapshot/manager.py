@@ -62,9 +62,8 @@ from bankd.wire.snapshot_rows import encode_block
 
 SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds
 FILED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
-ROWS_PER_SLICE: Final = (
-    32  # a snapshot with a history file has some 1,400 slices, and is done after a sixth of the next file
-)
+# A snapshot with a history file has some 1,400 slices, so it is done after a sixth of the next file.
+ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
 READERS_MAX: Final = 4  # open snapshots; one that is deleted meanwhile stays readable
 
