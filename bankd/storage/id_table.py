@@ -28,6 +28,7 @@ HASH_BYTES: Final = 16  # of a long hash; its first half is the short one
 ID: Final = np.dtype([("hash", "<u8"), ("row", "<u4")])
 REVERSAL: Final = np.dtype([("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")])
 UUID_LETTERS: Final = 36
+_HASHER: Final = blake2s(digest_size=HASH_BYTES)
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 
 Records = npt.NDArray[np.void]
@@ -35,8 +36,12 @@ Records = npt.NDArray[np.void]
 
 def hash_ids(ids: Sequence[str]) -> bytes:
     """Return the long hashes of ids, joined. They may be any strings, also such as UTF-8 cannot express (K14)."""
-    encoded = [id_.encode(errors="surrogatepass") for id_ in ids]
-    return b"".join([blake2s(id_, digest_size=HASH_BYTES).digest() for id_ in encoded])
+    hashes = []
+    for id_ in ids:
+        hasher = _HASHER.copy()  # a new one takes a third longer
+        hasher.update(id_.encode("utf-8", "surrogatepass"))
+        hashes.append(hasher.digest())
+    return b"".join(hashes)
 
 
 def short_hashes(long_hashes: bytes) -> Hashes:

@@ -26,6 +26,7 @@ from array import array
 from collections.abc import Mapping, Sequence
 from itertools import chain, compress, repeat
 from operator import not_
+from struct import pack
 from typing import Final
 
 import attrs
@@ -153,15 +154,15 @@ class TransferApplier:
 
         `apply` covers their statuses. `available` follows from what is covered.
         """
-        balance_of = self.accounts.balances.__getitem__
+        balances, column = self.accounts.balances, f"{len(sources)}q"  # `pack` takes half the time of an array
         self.trace += (
             "\0".join(rows.ids).encode(),
             rows.sources.tobytes(),
             rows.targets.tobytes(),
             rows.amounts.tobytes(),
             "\0".join(chain.from_iterable(rows.unknown_pairs)).encode(),
-            array("q", map(balance_of, sources)).tobytes(),
-            array("q", map(balance_of, targets)).tobytes(),
+            pack(column, *[balances[number] for number in sources]),
+            pack(column, *[balances[number] for number in targets]),
         )
         if rows.memos:  # otherwise the digest is that of the programs that know no memos
             self.trace.append(_joined(rows.memos))
