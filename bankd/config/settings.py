@@ -228,7 +228,7 @@ class StorageSection:
         kinds.whole(1, 1_000_000_000),
         "Take a snapshot after this many log entries. One entry holds all writes that arrive together. The node keeps the log "
         "after its second newest snapshot. Use the same value on all nodes: otherwise a follower that is receiving a snapshot "
-        "must start again when the leader changes. A cluster with history files also takes one after 16,384 entries or 262,144 transfers.",
+        "must start again when the leader changes. A cluster with history files also takes one after 8,192 entries or 131,072 transfers.",
         default="100000",
     )
     snapshot_every_size_bytes: int = setting(

@@ -29,10 +29,10 @@ import attrs
 from bankd.config import Config
 from bankd.config.settings import StorageSection
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.raft.core import ConfigurationCodec, Raft, RaftOptions, RandomSource
 from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.replica.core import Applied, EntryCodec, Replica, SnapshotPolicy
+from bankd.core.replica.snapshot_policy import SNAPSHOT_ROWS
 from bankd.core.replica.writes import ENTRY_BYTES_MAX
 from bankd.core.versions import CALLS_CHECKED_SINCE, CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.errors import LogDamaged, MustRefill, NodeError
@@ -310,7 +310,7 @@ def make_replica(
     *,
     options: RaftOptions | None = None,
     entry_bytes_max: int = ENTRY_BYTES_MAX,
-    snapshot_rows: int = FILE_ROWS,
+    snapshot_rows: int = SNAPSHOT_ROWS,
 ) -> Replica:
     """The replica as restored from disk. Nothing after the snapshot, or after the first entry, is applied: the next leader
     says how far to go. The restored state is given away.

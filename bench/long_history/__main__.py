@@ -1,7 +1,7 @@
 """`python -m bench.long_history` sends ten million transfers to a cluster; with `--generated` it restores a hundred million that a script has made.
 
-Then this cluster and a new one get the same work in turn, as many transfers at a time as a history file has. So each turn has a snapshot, a new file
-and the merges of the id index that are due, and a machine that changes its speed does so for both.
+Then this cluster and a new one get the same work in turn, some seconds at a time, so that a machine that changes its speed does so for both. Each
+kind of work adds whole history files, with their snapshots and the merges of the id index that are due.
 """
 
 import argparse
@@ -28,8 +28,8 @@ from bench.table import markdown, number
 from tests.compatibility.program import unpack
 
 MILLION: Final = 1_000_000
-BATCH_FILES: Final = 6  # for each kind of ids
-SINGLE_FILES: Final = 2
+BATCH_TURNS: Final = [FILE_ROWS // 2] * 16  # the transfers of each, for each kind of ids
+SINGLE_TURNS: Final = [FILE_ROWS // 4] * 12
 
 Rows = list[list[str]]
 Prepare = Callable[[LocalCluster], None]
@@ -42,7 +42,7 @@ async def measure(millions: int, *, generated: bool) -> str:
         if not generated:
             await workloads.open_accounts(long.client, ACCOUNTS)
             for done in range(1, millions + 1):
-                print(f"{done} million, at {(await long.batches(rows=MILLION)).per_second:,.0f}/s", file=sys.stderr)
+                print(f"{done} million, at {(await long.batches(MILLION)).per_second:,.0f}/s", file=sys.stderr)
         new = await stack.enter_async_context(_bank())
         await workloads.open_accounts(new.client, ACCOUNTS)
         rows = await _compare(new, long)
@@ -88,12 +88,12 @@ async def _compare(*banks: Bank) -> Rows:
 
     for bank in banks:
         await bank.go_to_end_of_file()
-    rates = await _in_turn(banks, Bank.batches, BATCH_FILES)
+    rates = await _in_turn(banks, Bank.batches, BATCH_TURNS)
     rows.append(_row("batches of 1,000 (/s)", [rate.per_second for rate in rates]))
-    rates = await _in_turn(banks, partial(Bank.batches, random_ids=True), BATCH_FILES)
+    rates = await _in_turn(banks, partial(Bank.batches, random_ids=True), BATCH_TURNS)
     rows.append(_row("the same with random ids (/s)", [rate.per_second for rate in rates]))
     await add_restart("batches")
-    rates = await _in_turn(banks, Bank.singles, SINGLE_FILES)
+    rates = await _in_turn(banks, Bank.singles, SINGLE_TURNS)
     rows.append(_row("single transfers, 64 callers (/s)", [rate.per_second for rate in rates]))
     rows.append(_row("their p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
     await add_restart("64 callers")
@@ -113,19 +113,19 @@ async def _compare_with_released(new: Bank) -> Rows:
 
         async with _bank(use_released) as released:
             await workloads.open_accounts(released.client, ACCOUNTS)
-            before, now = await _in_turn((released, new), Bank.batches, BATCH_FILES)
+            before, now = await _in_turn((released, new), Bank.batches, BATCH_TURNS)
     cells = f"{number(now.per_second)} to {number(before.per_second)}", "", number(now.per_second / before.per_second)
     return [["batches of 1,000, beside version 0.1.0 (/s)", *cells]]
 
 
 async def _in_turn(
-    banks: Sequence[Bank], load: Callable[[Bank], Awaitable[workloads.Rate]], files: int
+    banks: Sequence[Bank], load: Callable[[Bank, int], Awaitable[workloads.Rate]], rows_of_turns: Sequence[int]
 ) -> list[workloads.Rate]:
     """Return for each bank what all its turns did together. Each goes first equally often."""
     turns: dict[Bank, list[workloads.Rate]] = {bank: [] for bank in banks}
-    for turn in range(files):
+    for turn, rows in enumerate(rows_of_turns):
         for bank in banks[:: -1 if turn % 2 else 1]:
-            turns[bank].append(await load(bank))
+            turns[bank].append(await load(bank, rows))
     print(*[[round(rate.per_second) for rate in rates] for rates in turns.values()], file=sys.stderr)
     return [
         workloads.Rate(

@@ -1,4 +1,4 @@
-"""Load one cluster, a history file at a time, and see how long its nodes take to come back."""
+"""Load one cluster, and see how long its nodes take to come back."""
 
 import time
 import uuid
@@ -12,7 +12,7 @@ import trio
 from bankctl.load_generator import for_each
 from bankd.client import BankClient
 from bankd.core.ledger.filed import FILE_ROWS
-from bankd.core.replica.snapshot_policy import ENTRY_ROWS
+from bankd.core.replica.snapshot_policy import ENTRY_ROWS, SNAPSHOT_ROWS
 from bankd.demo.local_cluster import LocalCluster
 from bankd.status import NodeStatus
 from bankd.types import NodeId
@@ -46,10 +46,10 @@ class Bank:
         return await self.client.cluster.node_status(self.cluster.addresses[leader])
 
     async def go_to_end_of_file(self) -> None:
-        """Afterwards each load has one snapshot, and ends when a start has the most to apply again."""
-        await self.batches(rows=-((await self.status()).transfers + SHORT_OF_FILE) % FILE_ROWS)
+        """Stop where a start has the most to read and to apply again. So does every later load of whole files."""
+        await self.batches(-((await self.status()).transfers + SHORT_OF_FILE) % FILE_ROWS)
 
-    async def batches(self, *, rows: int = FILE_ROWS, random_ids: bool = False) -> workloads.Rate:
+    async def batches(self, rows: int, *, random_ids: bool = False) -> workloads.Rate:
         async def send(first: int) -> None:
             batch = [workloads.request(row, ACCOUNTS) for row in range(first, min(first + workloads.BATCH, rows))]
             if random_ids:
@@ -58,7 +58,7 @@ class Bank:
 
         return await _timed(range(0, rows, workloads.BATCH), send, workloads.BATCH_CALLERS)
 
-    async def singles(self, *, rows: int = FILE_ROWS, callers: int = CALLERS) -> workloads.Rate:
+    async def singles(self, rows: int, *, callers: int = CALLERS) -> workloads.Rate:
         async def send(row: int) -> None:
             await self.client.transfer(*map(workloads.account, workloads.pair(row, ACCOUNTS)), 1)
 
@@ -66,9 +66,9 @@ class Bank:
 
     async def lone_transfers(self) -> None:
         """One for each log entry, until the log is as long as it gets, and a snapshot is nearly due."""
-        entries = FILE_ROWS // ENTRY_ROWS
+        entries = SNAPSHOT_ROWS // ENTRY_ROWS
         missing = -((await self.status()).applied_index + SHORT_OF_FILE) % entries
-        await self.singles(rows=3 * entries + missing, callers=1)
+        await self.singles(3 * entries + missing, callers=1)
 
     async def restart_s(self) -> float:
         """Kill a follower, and start it. Return when it has applied everything and answers."""

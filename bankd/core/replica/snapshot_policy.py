@@ -10,9 +10,10 @@ bytes at the latest. Two separate counters would do the same, but their snapshot
 closely. The log is kept from the last snapshot but one, and would then be very short.
 
 In a cluster with history files a snapshot costs little more than the accounts. There one is also due
-- after each entry that fills a file of `rows` transfers, or brings the requests to a multiple of that. Only a snapshot lets rows leave the memory, and
-  at this moment it has nearly none of them itself. So memory and the log stay near the size of one file;
-- after each `rows` / ENTRY_ROWS entries, which a start applies in the same time as a file;
+- after each entry that brings the transfers, or the requests, to a multiple of `rows`: of half a history file. Only a snapshot lets rows leave the
+  memory, and at the end of a file it has nearly none of them itself. So memory and the log stay near the size of one file. The one in the middle is
+  for a start, which reads a row from a snapshot in a third of the time that applying it again takes;
+- after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
 - after the entry that raises the cluster to this version, if it has so many of either already.
 With more than `rows` accounts every second of these is left out, and so on.
 
@@ -25,10 +26,12 @@ from typing import Final, NamedTuple
 
 import attrs
 
+from bankd.core.ledger.filed import FILE_ROWS
 from bankd.types import LogIndex
 
 NEVER: Final = 2**63
-ENTRY_ROWS: Final = 16  # applying an entry takes as long as so many transfers in it
+SNAPSHOT_ROWS: Final = FILE_ROWS // 2
+ENTRY_ROWS: Final = 16  # reading and applying an entry takes about as long as so many transfers in it
 
 
 class Counts(NamedTuple):
@@ -41,7 +44,7 @@ class Counts(NamedTuple):
 
 @attrs.frozen
 class SnapshotPolicy:
-    """A snapshot is due after this many entries, or this many bytes of commands, at the latest. `rows`: of a history file."""
+    """A snapshot is due after this many entries, or this many bytes of commands, at the latest. `rows`: in a cluster with history files."""
 
     entries: int = NEVER
     commands_bytes: int = NEVER

@@ -354,7 +354,7 @@ def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch
     (Counts(7, 128, 63), 128, False),
     (Counts(7, 192, 63), 128, True),
 ])  # fmt: skip
-def test_a_snapshot_is_due_with_each_history_file_unless_there_are_more_accounts(counts, accounts, is_due):
+def test_a_snapshot_is_due_after_so_many_rows_unless_there_are_more_accounts(counts, accounts, is_due):
     policy = SnapshotPolicy(rows=64)
     assert policy.is_due(policy.next_marks(Counts(6, 100, 60)), counts, accounts) is is_due
 
