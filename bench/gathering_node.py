@@ -13,7 +13,7 @@ import sys
 
 import trio
 
-from bankd.node.environment import GC_THRESHOLDS
+from bankd.node.heap import tune_heap
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder
 from bench import formats_node
 from bench.bare_node import HOST, RECEIVE_BYTES
@@ -70,5 +70,5 @@ async def lead(port: int, path: str, *ports: int) -> None:
 
 
 if __name__ == "__main__":
-    gc.set_threshold(*GC_THRESHOLDS)
+    tune_heap()
     trio.run(lead if sys.argv[3:] else formats_node.main, int(sys.argv[1]), sys.argv[2], *map(int, sys.argv[3:]))

@@ -27,7 +27,8 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import Event, SnapshotFailed
-from bankd.node.environment import TrioWorkerThread, tune_garbage_collector
+from bankd.node.environment import TrioWorkerThread
+from bankd.node.heap import freeze_state, tune_heap
 from bankd.node.snapshots import run_jobs
 from bankd.snapshot.jobs import Work
 from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
@@ -212,7 +213,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--rounds", type=int, default=3, help="how often all is done (3)")
     options = parser.parse_args(argv)
     ledger = applied(entries(options.accounts, options.transfers, options.per_entry))
-    tune_garbage_collector()
+    tune_heap()
+    freeze_state()
     table = Table()
     with tempfile.TemporaryDirectory(prefix="bank-bench-") as name:
         trio.run(measure, table, ledger, Path(name) / "snap", options.rounds)

@@ -12,6 +12,9 @@ from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
 
 
 def serve(options: argparse.Namespace) -> int:
+    from bankd.node.heap import tune_heap
+
+    tune_heap()
     config = load(options, Role.NODE).config
     from bankd.node.logging_setup import keep_stderr_from_blocking, reload_logging
     from bankd.node.serve import ServeNode, run

@@ -3,7 +3,6 @@
 The program fills an `Environment` with the real ones, a test with streams and disks in memory.
 """
 
-import gc
 import os
 import socket
 import time
@@ -32,10 +31,6 @@ from bankd.snapshot.start import Opened
 from bankd.storage.disk import Disk, OsDisk
 from bankd.storage.group_commit import GroupCommit
 from bankd.storage.wal import Wal
-
-# Objects made between two young collections; the second and third generation after that many of the one before.
-# Requests make no cycles, so there is next to nothing to find; exceptions and closed connections make a few.
-GC_THRESHOLDS: Final = (50_000, 50, 100)
 
 CLOSE_S_MAX: Final = 5.0  # far beyond any fsync of a disk that works
 
@@ -192,25 +187,3 @@ def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
         open_files_max=raise_open_files_max,
         service_manager=ServiceManager.from_environment(),
     )
-
-
-def tune_garbage_collector() -> None:
-    """Keep Python's cyclic garbage collector from delaying commits: collect once, freeze all objects, and collect rarely from now on.
-
-    The state is large, lives long and has no cycles, but a full collection would stop the node while it visits every object. A
-    frozen object is never visited again.
-    """
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(*GC_THRESHOLDS)
-
-
-def collect_frozen_objects() -> None:
-    """Free what a node left that ended within this process: the collector would never look at it."""
-    gc.unfreeze()
-    gc.collect()
-
-
-def freeze_live_objects() -> None:
-    """Freeze what lives now, as after a state was restored while the node served; without a collection, which would stop it."""
-    gc.freeze()

@@ -51,8 +51,9 @@ from bankd.node.calls import InternalCall, PendingCall
 from bankd.node.change_waits import ChangeWaits
 from bankd.node.counters import Counters
 from bankd.node.data_loss import end_refill
-from bankd.node.environment import Environment, freeze_live_objects
+from bankd.node.environment import Environment
 from bankd.node.forwarding import CallCount
+from bankd.node.heap import freeze_live_objects
 from bankd.node.links import PeerLink
 from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.loop import ReplicaLoop, monotonic_ns

@@ -30,11 +30,12 @@ from bankd.node.descriptors import (
     grpc_connections_max,
 )
 from bankd.node.encryption import Encryption
-from bankd.node.environment import Environment, collect_frozen_objects, system_environment, tune_garbage_collector
+from bankd.node.environment import Environment, system_environment
 from bankd.node.error_text import only_error
 from bankd.node.gossip_sender import GossipSender
 from bankd.node.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
 from bankd.node.health import Health, reporting_health
+from bankd.node.heap import collect_frozen_objects, freeze_state
 from bankd.node.joining import wait_admission
 from bankd.node.logging_setup import configure_logging
 from bankd.node.node import Node
@@ -227,7 +228,7 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
         undo.pop_all()  # from here on the log belongs to the committer
     del opened  # what was read belongs to the replica, which drops it gradually
     worker_thread = environment.worker_thread()
-    tune_garbage_collector()
+    freeze_state()
     node.loop.disk.start(partial(environment.commit, wal))
     log.info(
         "node_started node=%s cluster=%s address=%s last_index=%d clients_max=%d",

@@ -125,7 +125,7 @@ class RealCluster:
 @pytest.mark.parametrize("title", NODE_FAULT_CASES | RESTART_CASES)
 def test_the_contract_holds_when_a_real_node_fails_or_restarts(title, clients, tmp_path, monkeypatch):
     """To save starts, all clients and doors share one node. They take each step in turn, with ids of their own."""
-    monkeypatch.setattr(serve, "tune_garbage_collector", lambda: None)  # it would tune that of pytest
+    monkeypatch.setattr(serve, "freeze_state", lambda: None)  # it would freeze the objects of pytest
     recorded = {}
     with ExitStack() as stack:
         cluster = RealCluster(tmp_path, stack)
