@@ -10,6 +10,7 @@ from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
+from itertools import chain
 from typing import Final
 from urllib.parse import quote
 
@@ -182,7 +183,7 @@ class Call(Stream):
     # What the client sends
 
     def begin(self, fields: Fields) -> None:
-        size = FIELD_EXTRA_BYTES * len(fields) + sum(len(name) + len(value) for name, value in fields)
+        size = FIELD_EXTRA_BYTES * len(fields) + sum(map(len, chain.from_iterable(fields)))
         if size > FIELDS_BYTES_MAX:
             self.fail(self._service.too_many_fields)
             return

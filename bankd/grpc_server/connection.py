@@ -69,9 +69,10 @@ _NO_TABLE: Final = b"\x20"  # before the first header block: its sender keeps no
 _FAREWELL: Final = b"farewell"  # of the ping after the first GOAWAY
 _ALIVE: Final = b"alive?  "
 
-# Clients in Go send this ping after each answer, to learn how much data fits into the network (bdp_estimator.go of grpc-go). It does not
-# matter when they get their answer, but one that leaves alone costs both sides as much as the answer to a call.
+# Clients in Go send this ping to learn how much data fits into the network (bdp_estimator.go of grpc-go), and the next one with the first answer
+# after its pong. With small answers they learn nothing, and each ping wakes the server. So the pong waits for so many bytes, or the next check.
 BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
+PONG_AFTER_BYTES: Final = WINDOW_BYTES_DEFAULT // 4
 
 
 class Stream:
@@ -144,9 +145,8 @@ class Http2Connection:
         self._on_output = on_output
         self._reader = FrameReader()
         self._greeting = _GREETING  # the first thing that is sent, once the client has shown that it speaks HTTP/2
-        self._pong = (
-            b""  # the answer to a BANDWIDTH_PING, which leaves with the next thing that is sent, or at the next check
-        )
+        self._pong = b""  # the answer to a BANDWIDTH_PING, which waits
+        self._bytes_until_pong = 0
         self._last_stream = 0
         self._receive_window = CONNECTION_WINDOW_BYTES
         self._send_window = WINDOW_BYTES_DEFAULT
@@ -177,7 +177,9 @@ class Http2Connection:
         if self._greeting:
             data, self._greeting = self._greeting + data, b""
         if self._pong:
-            data, self._pong = self._pong + data, b""
+            self._bytes_until_pong -= len(data)
+            if self._bytes_until_pong <= 0:
+                data, self._pong = data + self._pong, b""
         self.output.append(data)
 
     # The end of the connection
@@ -206,8 +208,7 @@ class Http2Connection:
         self._tries = 0
         if self._window_grew:
             self._continue_blocked()
-        if self._pong:
-            self.write(b"")
+        self._send_pong()
         self.idle_s = self.idle_s + 1 if all(stream.goes_on for stream in self.streams.values()) else 0
         if not self._takes_streams and self.age_s - self._refuses_since_s >= LEAVE_S_MAX:
             for stream in self._lasting_streams():
@@ -496,13 +497,18 @@ class Http2Connection:
         if len(body) != PING_BYTES:
             raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a ping of {len(body)} bytes")
         if not flags & ACK:
-            pong = encode_frame(PING, ACK, 0, body)
-            if body == BANDWIDTH_PING and not self._pong:
-                self._pong = pong
-            else:
-                self.write(pong)
+            may_wait = body == BANDWIDTH_PING and not self._pong
+            self._send_pong()
+            self._pong, self._bytes_until_pong = encode_frame(PING, ACK, 0, body), PONG_AFTER_BYTES
+            if not may_wait:
+                self._send_pong()
         elif body == _FAREWELL:
             self.refuse_streams()
+
+    def _send_pong(self) -> None:
+        if self._pong:
+            pong, self._pong = self._pong, b""
+            self.write(pong)
 
     def _take_reset(self, number: int, body: bytes) -> None:
         _number(body)  # why it was cancelled

@@ -2,9 +2,11 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 from typing import Final
 
 from hpack import Decoder, HPACKError
+from hpack.table import HeaderTable
 
 from bankd.grpc_server.frames import (
     CONTINUATION,
@@ -23,8 +25,11 @@ from bankd.grpc_server.frames import (
 BLOCK_BYTES_MAX: Final = 64 * 2**10  # of the encoded fields of one call
 
 TABLE_FIELDS_MAX: Final = 32  # that are taken without the library, which limits the rest; each has at most 4 KiB
-INDEXED: Final = 0x80  # plus the index of a field in the table (RFC 7541, 6.1)
-INDEXED_MORE: Final = 0xFF  # the index goes on in the next byte
+INDEXED: Final = (
+    0x80  # plus the index of a field in the table, in one byte or as the sum of two (RFC 7541, 5.1 and 6.1)
+)
+FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
+ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){1,%d}" % (FROM_TABLE.pattern, TABLE_FIELDS_MAX))
 
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")
@@ -49,6 +54,7 @@ class FrameReader:
             None  # a HEADERS frame that goes on: its flags, stream and body
         )
         self._decoder = Decoder(BLOCK_BYTES_MAX)
+        self._from_table = cache(partial(_field_at, self._decoder.header_table))  # until the table may change
 
     def read(self, data: bytes) -> Iterator[Frame]:
         """Whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
@@ -81,18 +87,18 @@ class FrameReader:
         return len(self._incomplete) + (len(self._block[2]) if self._block else 0)
 
     def decode(self, block: bytes) -> Fields | None:
-        """Nearly all fields of a client's later calls are one byte, which names an entry of the table. The library takes several times as long
-        for these, and decodes only the rest.
+        """Nearly all fields of a client's later calls only name an entry of the table. The library takes many times as long for these, and
+        decodes only the rest.
 
         None if a name or a value is malformed (RFC 9113, 8.2). Raises Broken.
         """
-        fields: list[tuple[bytes, bytes]] = []
+        end = found.end() if (found := ALL_FROM_TABLE.match(block)) else 0
         try:
-            for byte in block[:TABLE_FIELDS_MAX]:
-                if not INDEXED < byte < INDEXED_MORE:
-                    break
-                fields.append(self._decoder.header_table.get_by_index(byte - INDEXED))
-            rest = self._decoder.decode(block[len(fields) :], raw=True)
+            fields = list(map(self._from_table, FROM_TABLE.findall(block, 0, end)))
+            if end == len(block):
+                return fields
+            self._from_table.cache_clear()
+            rest = self._decoder.decode(block[end:], raw=True)
         except HPACKError as error:
             raise Broken(ErrorCode.COMPRESSION_ERROR, str(error)) from None
         if not all(NAME.fullmatch(name) and not NOT_IN_VALUE.search(value) for name, value in rest):
@@ -126,6 +132,10 @@ class FrameReader:
             return None
         self._block = None
         return HEADERS, first_flags, first_number, bytes(block)
+
+
+def _field_at(table: HeaderTable, encoded_index: bytes) -> tuple[bytes, bytes]:
+    return table.get_by_index(sum(encoded_index) - INDEXED)
 
 
 def without_padding(body: bytes) -> bytes:

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from bankd.grpc_server import connection
 from bankd.grpc_server.calls import Method
-from bankd.grpc_server.connection import BANDWIDTH_PING, LEAVE_S_MAX, Http2Connection
+from bankd.grpc_server.connection import BANDWIDTH_PING, LEAVE_S_MAX, PONG_AFTER_BYTES, Http2Connection
 from bankd.grpc_server.frames import (
     ACK,
     CONTINUATION,
@@ -191,11 +191,13 @@ def pongs(client):
     return [body for kind, body in client.frames if kind == PING]
 
 
-def test_ping_that_measures_bandwidth_is_answered_together_with_the_next_call(client):
+def test_ping_that_measures_bandwidth_is_answered_after_many_bytes_or_a_second(client):
     ping = encode_frame(PING, 0, 0, BANDWIDTH_PING)
-    client.send(ping, client.call(1, LATER, b""))
+    client.send(ping, *[client.call(number, LATER, b"") for number in (1, 3)])
+    client.waiting[0][0].answer(bytes(PONG_AFTER_BYTES // 2))
+    client.take()
     assert pongs(client) == []
-    client.waiting[0][0].answer(b"")
+    client.waiting[1][0].answer(bytes(PONG_AFTER_BYTES // 2))
     client.take()
     assert pongs(client) == [BANDWIDTH_PING]
     client.send(ping)
