@@ -60,6 +60,7 @@ from bankd.node.loop import ReplicaLoop, monotonic_ns
 from bankd.node.members import Members
 from bankd.node.receiver import Receiver
 from bankd.node.sender import FrameSender
+from bankd.node.spare_appends import SpareAppends
 from bankd.node.supplies import Supplies
 from bankd.node.timeline import Timeline
 from bankd.node.view import NodeView
@@ -183,6 +184,7 @@ class Node:
             ),
         )
         self.links = self.members.links
+        self.spare_appends = SpareAppends(replica.raft.is_spare, self._send_now)
         book.known_peers.ended = self._ended
         self.supplies = Supplies(min_free_bytes)
         self.snapshot_manager.fit = self.supplies.fit
@@ -264,6 +266,9 @@ class Node:
     # Effects out: the loop's `EffectHandler`
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
+        self.spare_appends.send(messages)
+
+    def _send_now(self, messages: Sequence[PeerMessage]) -> None:
         reached: dict[FrameSender, None] = {}
         entries: Sequence[Entry] = ()
         for message in messages:

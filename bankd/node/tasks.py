@@ -61,6 +61,7 @@ async def run_tasks(
         core.start_soon(node.loop.run)
         core.start_soon(_tick, node, tick_s(config))
         core.start_soon(node.receiver.run)
+        core.start_soon(node.spare_appends.run)
         core.start_soon(watch_supplies, config, environment, node)
         core.start_soon(acceptor.check_connections)
         core.start_soon(watch_files, refresh, worker_thread, environment.reload)

@@ -5,6 +5,7 @@ import trio
 
 from bankd.client.connection import SILENCE_S_MAX
 from bankd.node.links import OUTBOX_BYTES_MAX
+from bankd.node.spare_appends import HOLD_S_MAX
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
@@ -141,3 +142,19 @@ async def test_flipped_byte_between_client_and_node_costs_a_connection_and_is_ne
             faults.flip(*way, after_bytes=after_bytes)
         assert isinstance(await client.move("a", "b", 1, timeout_s=4 * SILENCE_S_MAX), Moved)
     assert cluster.network.dials_by("c1") > 10
+
+
+@pytest.mark.world(latency_s_max=0.0002)
+async def test_a_write_waits_a_moment_for_the_spare_follower_when_the_other_one_hangs(cluster, faults, client):
+    await open_two(client)
+    leader = await cluster.wait_leader()
+    node = cluster.node(leader)
+    for _ in range(20):  # at different moments between two heartbeats
+        for _ in range(3):
+            await client.move("a", "b", 1)
+        [needed, *_] = [name for name in cluster.followers() if not node.replica.raft.is_spare(name)]
+        faults.stall(leader, needed)
+        began_s = trio.current_time()
+        assert isinstance(await client.move("a", "b", 1), Moved)
+        assert trio.current_time() - began_s < 2 * HOLD_S_MAX
+        faults.unstall()

@@ -15,7 +15,7 @@ Rules:
 Sources: paper 5.3, 5.4.2; thesis 10.2.1.
 """
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 import attrs
 
@@ -53,6 +53,7 @@ class Replication:
     __slots__ = (
         "_heartbeat_tick",
         "_noop_index",
+        "_reached_at_commit",
         "_state",
         "_uncommitted_bytes",
         "appends_due",
@@ -65,6 +66,7 @@ class Replication:
         self._uncommitted_bytes = 0
         self._noop_index = LogIndex(0)
         self._heartbeat_tick = 0
+        self._reached_at_commit: Mapping[NodeId, int] = {}  # what each member had when this leader last committed
         self.appends_due = False  # some member may miss entries
         self.needs_barrier_round = False  # a barrier was set, and no heartbeat round has started since
         self.progress: dict[NodeId, Progress] = {}
@@ -104,6 +106,10 @@ class Replication:
     def counted_members(self) -> set[NodeId]:
         """The active members that count in a quorum: those that are not refilling."""
         return self.active_members - {peer for peer, progress in self.progress.items() if progress.refilling}
+
+    def is_spare(self, peer: NodeId) -> bool:
+        """Whether this leader's last commit did not wait for a member."""
+        return self.can_serve and self._reached_at_commit.get(peer, 0) < self._state.log.commit_index
 
     def progress_views(self) -> dict[NodeId, ProgressView]:
         active = self.active_members
@@ -301,6 +307,7 @@ class Replication:
         if index > log.commit_index and log.term_at(index) == state.term:
             self._uncommitted_bytes -= log.bytes_between(log.commit_index, index)
             log.commit_to(index)
+            self._reached_at_commit = reached
             return True
         return False
 

@@ -114,6 +114,10 @@ class RaftStatus:
         """Whether this node leads and has committed an entry of its term."""
         return self._replication.can_serve
 
+    def is_spare(self, peer: NodeId) -> bool:
+        """Whether this node leads, and its last commit did not wait for this member. Most likely the next one will not either."""
+        return self._replication.is_spare(peer)
+
     @property
     def ticks_until_heartbeat(self) -> int:
         """The number of ticks, at least 1, until this leader sends heartbeats again."""

@@ -147,3 +147,24 @@ def test_acknowledgement_beyond_the_leaders_log_is_ignored_and_reported():
     accept(raft, N2, 99)
     assert raft.progress[N2].match_index == 1
     assert raft.ready().events == (MessageIgnored(N2, "acknowledged_beyond_log"),)
+
+
+def test_the_member_that_the_last_commit_did_not_wait_for_is_spare():
+    raft = leader()
+    assert not raft.is_spare(N2), "before its first commit a leader may need every member"
+    raft = serving_leader()
+    for quick, slow in ((N2, N3), (N3, N2)):
+        propose(raft, b"x")
+        finish_writes(raft)
+        accept(raft, quick, raft.last_index)
+        accept(raft, slow, raft.last_index)
+        assert (raft.is_spare(quick), raft.is_spare(slow)) == (False, True)
+
+
+def test_no_member_is_spare_while_the_followers_commit_without_the_leader():
+    raft = serving_leader()
+    propose(raft, b"x")
+    accept(raft, N2, raft.last_index)
+    accept(raft, N3, raft.last_index)
+    assert raft.commit_index == raft.last_index
+    assert (raft.is_spare(N2), raft.is_spare(N3)) == (False, False)
