@@ -25,14 +25,15 @@ from bankd.grpc_server.frames import (
 BLOCK_BYTES_MAX: Final = 64 * 2**10  # of the encoded fields of one call
 
 TABLE_FIELDS_MAX: Final = 32  # that are taken without the library, which limits the rest; each has at most 4 KiB
-INDEXED: Final = (
-    0x80  # plus the index of a field in the table, in one byte or as the sum of two (RFC 7541, 5.1 and 6.1)
-)
+# A field of the table is named by INDEXED plus its index, in one byte or as the sum of two (RFC 7541, 5.1 and 6.1).
+INDEXED: Final = 0x80
+TABLE_SIZE_UPDATES: Final = range(0x20, 0x40)  # their first byte; allowed only before the first field (4.2)
 FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
 ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){1,%d}" % (FROM_TABLE.pattern, TABLE_FIELDS_MAX))
 
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")
+MALFORMED: Final = (b"", b"")  # stands for a field that breaks these rules
 
 Fields = Sequence[tuple[bytes, bytes]]
 Frame = tuple[int, int, int, bytes]  # kind, flags, stream and body
@@ -95,15 +96,14 @@ class FrameReader:
         end = found.end() if (found := ALL_FROM_TABLE.match(block)) else 0
         try:
             fields = list(map(self._from_table, FROM_TABLE.findall(block, 0, end)))
-            if end == len(block):
-                return fields
-            self._from_table.cache_clear()
-            rest = self._decoder.decode(block[end:], raw=True)
+            if end < len(block):
+                if end and block[end] in TABLE_SIZE_UPDATES:
+                    raise Broken(ErrorCode.COMPRESSION_ERROR, "the size of the table changes after a field")
+                self._from_table.cache_clear()
+                fields += map(_checked, self._decoder.decode(block[end:], raw=True))
         except HPACKError as error:
             raise Broken(ErrorCode.COMPRESSION_ERROR, str(error)) from None
-        if not all(NAME.fullmatch(name) and not NOT_IN_VALUE.search(value) for name, value in rest):
-            return None
-        return [*fields, *rest]
+        return None if MALFORMED in fields else fields
 
     def _take_preface(self, data: bytes) -> int:
         if not PREFACE.startswith(data[: len(PREFACE)]):
@@ -135,7 +135,13 @@ class FrameReader:
 
 
 def _field_at(table: HeaderTable, encoded_index: bytes) -> tuple[bytes, bytes]:
-    return table.get_by_index(sum(encoded_index) - INDEXED)
+    """A malformed field enters the table like any other."""
+    return _checked(table.get_by_index(sum(encoded_index) - INDEXED))
+
+
+def _checked(field: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
+    name, value = field
+    return field if NAME.fullmatch(name) and not NOT_IN_VALUE.search(value) else MALFORMED
 
 
 def without_padding(body: bytes) -> bytes:
