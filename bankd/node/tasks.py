@@ -1,6 +1,6 @@
 """The tasks of a running node, and their graceful shutdown.
 
-    node nursery ── loop · receiver · ticker · supplies · connections · snapshots    any failure ends the process
+    node nursery ── loop · receiver · timers · supplies · connections · snapshots    any failure ends the process
        ├ links nursery ── one link per peer, as they come and go   restarts inside, with pauses
        ├ gossiper ── one connection per address               each costs only itself
        └ handler nursery ── one task per connection

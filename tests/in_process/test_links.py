@@ -148,7 +148,7 @@ async def test_flipped_byte_between_client_and_node_costs_a_connection_and_is_ne
 async def test_a_write_waits_a_moment_for_the_spare_follower_when_the_other_one_hangs(cluster, faults, client):
     await open_two(client)
     leader = await cluster.wait_leader()
-    node = cluster.node(leader)
+    node, waits_s = cluster.node(leader), []
     for _ in range(20):  # at different moments between two heartbeats
         for _ in range(3):
             await client.move("a", "b", 1)
@@ -156,5 +156,6 @@ async def test_a_write_waits_a_moment_for_the_spare_follower_when_the_other_one_
         faults.stall(leader, needed)
         began_s = trio.current_time()
         assert isinstance(await client.move("a", "b", 1), Moved)
-        assert trio.current_time() - began_s < 2 * HOLD_S_MAX
+        waits_s.append(trio.current_time() - began_s)
         faults.unstall()
+    assert HOLD_S_MAX < max(waits_s) < 2 * HOLD_S_MAX

@@ -1,3 +1,4 @@
+import attrs
 import pytest
 import trio
 
@@ -42,6 +43,19 @@ async def test_a_spare_member_gets_appends_that_follow_closely_as_one(leader, au
     assert leader.send(append("n2", 4), append("n3", 4)) == [append("n2", 4), append("n3", 2, 4)]
     await trio.sleep(1)
     assert leader.take() == []
+
+
+async def test_joined_appends_follow_the_entry_that_the_first_one_followed(leader, autojump_clock):
+    leader.send(attrs.evolve(append("n3", 2), prev_term=1), append("n3", 3))
+    await trio.sleep(2 * HOLD_S_MAX)
+    assert leader.take() == [attrs.evolve(append("n3", 2, 3), prev_term=1)]
+
+
+async def test_the_timer_sends_to_every_spare_member(leader, autojump_clock):
+    leader.spare.add("n2")
+    assert leader.send(append("n2", 2), append("n3", 2)) == []
+    await trio.sleep(2 * HOLD_S_MAX)
+    assert leader.take() == [append("n2", 2), append("n3", 2)]
 
 
 async def test_after_a_pause_nothing_is_held(leader, autojump_clock):

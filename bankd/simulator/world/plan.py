@@ -74,7 +74,7 @@ class Limits:
     reads_waiting_max: int = 1_024
     snapshot_chunk_bytes: int = 512 << 10  # of a snapshot's file in one message
     history_file_rows: int = FILE_ROWS  # transfers in a history file
-    snapshot_rows: int = FILE_ROWS  # after which a snapshot is due; a multiple of that
+    snapshot_rows: int = FILE_ROWS  # after which a snapshot is due; any number
 
 
 # Faults

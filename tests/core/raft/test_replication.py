@@ -5,7 +5,7 @@ import pytest
 from bankd.core.raft.core import NotLeader, ProposalRefused, RaftOptions
 from bankd.core.raft.log import ENTRY_OVERHEAD_BYTES
 from bankd.core.raft.messages import AppendRequest, HeartbeatRequest
-from bankd.core.raft.ready import MessageIgnored
+from bankd.core.raft.ready import MessageIgnored, Role
 from tests.core.nodes import node_ids
 from tests.core.raft.cluster import Cluster
 from tests.core.raft.solo import (
@@ -13,6 +13,7 @@ from tests.core.raft.solo import (
     N2,
     N3,
     accept,
+    answer_votes,
     finish_writes,
     heartbeat,
     leader,
@@ -150,8 +151,6 @@ def test_acknowledgement_beyond_the_leaders_log_is_ignored_and_reported():
 
 
 def test_the_member_that_the_last_commit_did_not_wait_for_is_spare():
-    raft = leader()
-    assert not raft.is_spare(N2), "before its first commit a leader may need every member"
     raft = serving_leader()
     for quick, slow in ((N2, N3), (N3, N2)):
         propose(raft, b"x")
@@ -159,6 +158,18 @@ def test_the_member_that_the_last_commit_did_not_wait_for_is_spare():
         accept(raft, quick, raft.last_index)
         accept(raft, slow, raft.last_index)
         assert (raft.is_spare(quick), raft.is_spare(slow)) == (False, True)
+
+
+def test_no_member_is_spare_for_a_follower_or_a_leader_that_has_not_committed_yet():
+    raft = node(terms=(1, 1))
+    raft.step(heartbeat(N2, 1, commit=2))
+    assert (raft.commit_index, raft.is_spare(N3)) == (2, False)
+    while raft.role is not Role.LEADER:
+        tick(raft)
+        answer_votes(raft, raft.term + 1, pre_vote=True)
+        finish_writes(raft)
+        answer_votes(raft, raft.term)
+    assert not raft.is_spare(N3)
 
 
 def test_no_member_is_spare_while_the_followers_commit_without_the_leader():

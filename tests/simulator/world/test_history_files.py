@@ -81,10 +81,14 @@ def test_old_transfers_leave_the_memory_after_the_raise_of_the_version_and_stay_
         assert isinstance(ledger.read(ListTransfers(A)), PageWanted)
 
 
-def test_the_raise_and_each_later_file_bring_a_snapshot_whatever_the_settings_say() -> None:  # B1
+@pytest.mark.parametrize("rows", [48, 24], ids=["at the end of a file", "in its middle too, as on a node"])
+def test_the_raise_and_each_later_file_bring_a_snapshot_whatever_the_settings_say(rows: int) -> None:  # B1
     upgrades = [Upgrade((3 + place) * S, 100 * MS, node) for place, node in enumerate(NODES)]
     begins = with_files(*upgrades, RaiseVersion(7 * S, 2 * S), upgraded=frozenset())
-    product, limits = attrs.evolve(begins.product, snapshot_every=10**6), Limits(history_file_rows=48, snapshot_rows=48)
+    product, limits = (
+        attrs.evolve(begins.product, snapshot_every=10**6),
+        Limits(history_file_rows=48, snapshot_rows=rows),
+    )
     cluster, _ = run(attrs.evolve(begins, product=product, limits=limits))
     assert [ledger.freeze().first_row for ledger in ledgers(cluster)] == [48] * 3
 
