@@ -158,8 +158,10 @@ def declare_recover(parser: Parser) -> None:
 def recover(options: argparse.Namespace) -> int:
     config = load(options, Role.NODE).config
     token = "" if options.token_file is None else read_token(options.token_file)
+    from bankd.node.heap import tune_heap
     from bankd.offline.recover import run
 
+    tune_heap()
     return run(config, yes=options.yes, dry_run=options.dry_run, token=token)
 
 

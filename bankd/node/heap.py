@@ -23,7 +23,7 @@ KEPT_FREE_BYTES_MAX: Final = 4 << 20  # at the end of the heap
 
 
 def tune_heap() -> None:
-    """For the whole process. Call it first: loading the program and reading the disk make no garbage either."""
+    """For the whole process. Call it first: frequent collections would slow down loading the program and reading the disk."""
     gc.set_threshold(*GC_THRESHOLDS)
     if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):  # musl has none
         mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN)
