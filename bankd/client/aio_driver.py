@@ -45,6 +45,10 @@ Together = Callable[[Callable[[], None]], None]
 # Written in one piece. A line that takes less than two of these in connection.SILENCE_S_MAX counts as dead.
 SEND_BYTES_MAX: Final = 16 * 1024
 
+# So many reads leave before the other callers have had their turn. Otherwise client and node would work one after the other, never at the same
+# time. Writes do not: each request of theirs may cost all nodes a log entry.
+EARLY_READS: Final = 16
+
 ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
 
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
@@ -184,6 +188,8 @@ class AioDriver:
     async def run(self, call: Call[T], timeout_s: float) -> T:
         """Make one call and wait for its result."""
         pending = self.submit(call, timeout_s)
+        if not call.write:
+            self._send_early()
         await self.wait(pending)
         return pending.take()
 
@@ -292,20 +298,29 @@ class AioDriver:
 
     def _send(self, channel: _Channel) -> None:
         """Write immediately for a lone caller, or a server; under load leave it to the writer, since more calls will have come by then."""
-        loop, transport = self._loop, channel.transport
-        assert loop is not None, "only an open client has connections"
-        assert transport is not None, "the writer is idle, so there is a transport"
-        if channel.connection.is_idle and transport.has_unread():
+        assert channel.transport is not None, "the writer is idle, so there is a transport"
+        if channel.connection.is_idle and channel.transport.has_unread():
             return  # most likely the connection has ended: the reader goes first, and flushes again
         if self._core.has_lone_caller or self._together is not None:
-            data = self._core.bytes_to_send(channel.connection, loop.now())
-            channel.left_over = data[transport.send_now(data) :]
+            self._write_now(channel)
             if channel.left_over:
                 self._wake_writer(channel)
             if self._core.finished:  # invalid transfers, which are not sent
                 self._wake_finished()  # last: a server may send on this connection within it
         else:
             self._wake_writer(channel)
+
+    def _send_early(self) -> None:
+        """Write for a writer that was woken, and waits for its turn."""
+        for channel in self._channels.values():
+            is_woken = channel.idle_writer is None and not (channel.is_sending or channel.left_over)
+            if is_woken and channel.connection.unsent_calls >= EARLY_READS:
+                self._write_now(channel)
+
+    def _write_now(self, channel: _Channel) -> None:
+        assert self._loop is not None and channel.transport is not None, "the connection stands"  # noqa: PT018
+        data = self._core.bytes_to_send(channel.connection, self._loop.now())
+        channel.left_over = data[channel.transport.send_now(data) :]
 
     def _wake_writer(self, channel: _Channel) -> None:
         writer, channel.idle_writer = channel.idle_writer, None

@@ -84,6 +84,11 @@ class Connection:
         return bool(self._unsent or self._output or (self._tls is not None and self._tls.has_output))
 
     @property
+    def unsent_calls(self) -> int:
+        """How many wait to be written; none unless it takes calls."""
+        return len(self._unsent) if self.state is ConnectionState.READY else 0
+
+    @property
     def is_quiet(self) -> bool:
         """Whether it speaks plain text, and has nothing to send, and nothing to wait for."""
         return not (self.calls or self._output or self._tls or self._decoder.pending_bytes)

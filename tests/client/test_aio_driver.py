@@ -1,4 +1,4 @@
-"""The calls of a server, which finds out that some of its clients have vanished while it passes on answers to others."""
+"""What the driver writes without its writer: many reads, and the calls of a server, which finds out that some of its clients have vanished while it passes on answers to others."""
 
 import os
 
@@ -6,7 +6,8 @@ import pytest
 import trio
 import trio.testing
 
-from bankd.client.aio_driver import AioDriver
+from bankd.client import BankClient
+from bankd.client.aio_driver import EARLY_READS, AioDriver
 from bankd.client.calls import get_balance, transfer_row
 from bankd.client.loop_adapters import SocketTransport
 from bankd.client.options import ClientOptions
@@ -77,3 +78,25 @@ async def test_connection_that_ends_with_a_cancelled_call_does_not_disturb_the_o
             ours.driver.flush()
             assert (await ours.driver.run(get_balance("a", LINEARIZABLE), FAR_S)).balance == 1000
         assert leader.connections == 1
+
+
+@pytest.mark.parametrize(("room_bytes", "writes"), [(10**6, 3), (4, 1)], ids=["room for all", "a full socket"])
+async def test_the_first_of_many_reads_leave_before_the_last_ones_are_made(server, monkeypatch, room_bytes, writes):
+    sizes, balances = [], []
+
+    def send_now(transport, data):
+        sizes.append(len(data))
+        return os.write(transport._socket.fileno(), data[:room_bytes])
+
+    async def read():
+        balances.append((await client.get_balance("a")).balance)
+
+    async with BankClient(server.address) as client:
+        await client.get_balance("a")
+        await trio.testing.wait_all_tasks_blocked()
+        monkeypatch.setattr(SocketTransport, "send_now", send_now)
+        async with trio.open_nursery() as callers:
+            for _ in range(1 + 2 * EARLY_READS):
+                callers.start_soon(read)
+    assert sizes == [sizes[0], *[EARLY_READS * sizes[0]] * 2][:writes]
+    assert balances == [1000] * (1 + 2 * EARLY_READS)
