@@ -37,7 +37,6 @@ from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
-PLACES_STEP: Final = 8  # the place of a transfer in its entry takes one or two blocks
 BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
 
 
@@ -113,6 +112,9 @@ class HistoryFiles:
         block, index = self.block_of(row), self.index_of(row)
         run = block.indexes.count_below(index)
         return block.first_rows[run] if run else self.first_row_behind(index - 1)
+
+    def first_rows_of_entries(self, rows: Sequence[int]) -> dict[int, int]:
+        return {row: self.first_row_of_entry(row) for row in rows}
 
     def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
         """Yield the rows of an account from `begin` on and before `end`, each with its balance after that."""
@@ -252,17 +254,14 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
 def _with_places(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
     """Add what a page of changes needs besides."""
     last = (end if read.next_row is None else read.next_row) - 1
-    places: list[int] = []
-    for begin in range(0, len(rows), PLACES_STEP):
-        places += yield from blocking(partial(_places_of, files, rows[begin : begin + PLACES_STEP]))
-    [place] = yield from blocking(partial(_places_of, files, [last]))
-    index = yield from blocking(partial(files.index_of, last))
-    return attrs.evolve(read, places=tuple(places), behind=(LogIndex(index), place + 1))
-
-
-def _places_of(files: HistoryFiles, rows: list[int]) -> list[int]:
-    """Return which of the transfers of its entry each of these is."""
-    return [row - files.first_row_of_entry(row) for row in rows]
+    index = LogIndex((yield from blocking(partial(files.index_of, last))))
+    rows, indexes = [*rows, last], [*[transfer.record.index for transfer in read.transfers], index]
+    row_of_entry = dict(zip(indexes, rows, strict=True))  # any of its rows
+    first_rows = dict[int, int]()
+    for step in _steps(row_of_entry.values()):
+        first_rows.update((yield from blocking(partial(files.first_rows_of_entries, step))))
+    *places, place = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
+    return attrs.evolve(read, places=tuple(places), behind=(index, place + 1))
 
 
 def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
