@@ -117,6 +117,7 @@ bench: $(STAMP)  ## the figures, as tables: the cluster, the checkers, snapshots
 
 bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=5 SECONDS=2 choose
 	$(PY) -m bench.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
+	$(if $(ROWS),,$(PY) -m bench.lone_transfers)
 
 performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 17 minutes, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md

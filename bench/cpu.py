@@ -1,4 +1,4 @@
-"""Processor time of processes, in seconds. Other programs on the machine hardly change it, while they change every duration."""
+"""Processor time of processes, in seconds, and what else the kernel counts for them. Other programs on the machine hardly change it, while they change every duration."""
 
 import os
 import statistics
@@ -16,6 +16,16 @@ TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
 def process_cpu_s(pid: int) -> float:
     """What a running process has used so far, with all its threads, to the nanosecond: `/proc/PID/stat` counts hundredths of a second."""
     return time.clock_gettime((~pid << 3) | 2)  # the clock that clock_getcpuclockid(3) gives for a process
+
+
+def status_of(pid: int, name: str) -> int:
+    """A number in `/proc/PID/status`. 0: the process is ending, and has it no more."""
+    _, found, after = Path(f"/proc/{pid}/status").read_text().partition(f"\n{name}:")
+    return int(after.split()[0]) if found else 0
+
+
+def anonymous_bytes(pid: int) -> int:
+    return 1024 * status_of(pid, "RssAnon")
 
 
 class CpuMeter:

@@ -23,7 +23,7 @@ from typing import Final
 from bankd.demo.local_cluster import LocalCluster, answers, free_ports
 from bench import bare_node, formats_node, page
 from bench.bare_node import HOST, REQUEST_BYTES
-from bench.cpu import process_cpu_s
+from bench.cpu import process_cpu_s, status_of
 from bench.peers.system import Server
 from bench.table import markdown, with_spread
 from bench.workloads import CALL_S_MAX, OPENING, account, pair
@@ -43,8 +43,8 @@ class Lone:
         self._transfer = transfer
 
     def measure(self, count: int) -> dict[str, float]:
-        """Microseconds of one transfer."""
-        before_s, latencies_s = self._cpu_s(), []
+        """Of one transfer; times in microseconds."""
+        before_s, sleeps_before, latencies_s = self._cpu_s(), self._sleeps(), []
         for number in range(count):
             began = time.perf_counter()
             self._transfer(number)
@@ -57,7 +57,12 @@ class Lone:
             "CPU of a follower": statistics.mean(followers),
             "CPU of the client": client,
             "time until the answer, p50": statistics.median(latencies_s) * 1e6,
+            "wake-ups of all three nodes (a count)": (self._sleeps() - sleeps_before) / count,
         }
+
+    def _sleeps(self) -> int:
+        """How often the event loops have waited so far: for a message, a timer or the disk."""
+        return sum(status_of(pid, "voluntary_ctxt_switches") for pid in self._pids)
 
     def _cpu_s(self) -> list[float]:
         return [process_cpu_s(pid) for pid in (*self._pids, os.getpid())]

@@ -17,11 +17,13 @@ import trio
 from bankd.client import BankClient
 from bankd.demo.local_cluster import LocalCluster
 from bench import formats_node, gathering_node, page, workloads
-from bench.cpu import CpuMeter
+from bench.cpu import CpuMeter, anonymous_bytes, process_cpu_s
 from bench.lone_transfers import ACCOUNTS, ANSWER_BYTES_MAX, SETTLE_S, SIDES, compared, connect, plain_nodes
-from bench.table import markdown
+from bench.table import markdown, number
 
 CONNECTIONS: Final = 64
+IDLE_CONNECTIONS: Final = 200  # each takes three of the files that this process may have open
+IDLE_S: Final = 10.0
 
 Figures = dict[str, float]  # microseconds of one transfer
 
@@ -61,23 +63,37 @@ def measure_plain_nodes(port: int, pids: Sequence[int], requests: Iterator[bytes
         return figures_of(meter, done, time.perf_counter() - began)
 
 
+async def measure_idle(cluster: LocalCluster) -> str:
+    """A table of what the leader takes without clients, and with many that have made one call and then none."""
+    leader = await trio.to_thread.run_sync(cluster.wait_leader)
+    pid, lines = cluster.nodes[leader].pid, []
+    for connections in (0, IDLE_CONNECTIONS):
+        async with workloads.separate_clients([cluster.addresses[leader]], connections):
+            before_s = process_cpu_s(pid)
+            await trio.sleep(IDLE_S)
+            cpu_ms = (process_cpu_s(pid) - before_s) / IDLE_S * 1e3
+            lines.append([str(connections), number(cpu_ms), number(anonymous_bytes(pid) / 1e6)])
+    return markdown(["idle connections", "CPU of the leader (ms a second)", "its anonymous memory (MB)"], lines)
+
+
 async def open_accounts(cluster: LocalCluster) -> None:
     async with BankClient(cluster.endpoints) as client:
         await workloads.open_accounts(client, ACCOUNTS)
 
 
 def compare(rounds: int, seconds: float) -> str:
-    """A table of both: medians, the least and the most, and the ratios of each round."""
+    """A table of both: medians, the least and the most, and the ratios of each round. Then that of idle connections."""
     found: dict[str, list[tuple[float, ...]]] = {}
     requests = map(formats_node.make_request, count(1))
     with workloads.started_cluster() as cluster, plain_nodes(gathering_node, cluster.directory) as (port, pids):
         trio.run(open_accounts, cluster)
         time.sleep(SETTLE_S)
+        idle = trio.run(measure_idle, cluster)
         for _ in range(rounds):
             ours = trio.run(measure_nodes, cluster, seconds)
             for what, least in measure_plain_nodes(port, pids, requests, seconds).items():
                 found.setdefault(what, []).append((ours[what], least))
-    return markdown(["us", *SIDES[:2], "ratio"], compared(found))
+    return markdown(["us", *SIDES[:2], "ratio"], compared(found)) + f"\n\n{idle}"
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -47,6 +47,11 @@ class Work:
     def unit(self) -> str:
         return "ms" if self.callers == 1 else "/s"
 
+    @property
+    def goal(self) -> int:
+        """How many times as fast as etcd this project aims to be."""
+        return 1 if self.callers == 1 else 2
+
 
 WORKS: Final = (
     Work("transfer, one caller, p50", 1, 1),
@@ -101,6 +106,17 @@ class Figures:
             lines.append([f"{work.name} ({work.unit})", *map(with_spread, values), *ratios])
         *names, last_name = self._systems
         return markdown(["", *self._systems, *(f"{name}: times as fast as {last_name}" for name in names)], lines)
+
+    def goals_table(self) -> str:
+        """How far the others are from the goals, which are relative to the last system."""
+        *names, last_name = self._systems
+        lines = []
+        for work in self._works:
+            theirs = self._values[work, last_name]
+            shares = [median(_ratios(work, self._values[work, name], theirs)) / work.goal for name in names]
+            met = " and ".join(name for name, share in zip(names, shares, strict=True) if share >= 1) or "neither"
+            lines.append([work.name, f"{work.goal} x {last_name}", *map(number, shares), met])
+        return markdown(["", "goal, in speed", *(f"{name}: reached / goal" for name in names), "met by"], lines)
 
     def cpu_table(self) -> str:
         lines = [[work.name, *(self._cpu(work, name) for name in self._systems)] for work in self._works]
@@ -173,7 +189,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         with bare_servers(program) as servers:
             bare_figures = Figures(servers, WORKS[:3])
             bare_figures.measure(options.rounds, options.seconds / 2)
-    tables = [table for each in (figures, bare_figures) for table in (each.speed_table(), each.cpu_table())]
+    tables = [figures.speed_table(), figures.goals_table(), figures.cpu_table()]
+    tables += [bare_figures.speed_table(), bare_figures.cpu_table()]
     page.publish(options.page, "python -m bench.grpc_load", "\n\n".join(tables))
     return 0
 

@@ -3,7 +3,6 @@
 import time
 import uuid
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import Final
 
 import attrs
@@ -17,6 +16,7 @@ from bankd.demo.local_cluster import LocalCluster
 from bankd.status import NodeStatus
 from bankd.types import NodeId
 from bench import workloads
+from bench.cpu import anonymous_bytes
 
 ACCOUNTS: Final = 100_000
 CALLERS: Final = 64
@@ -37,7 +37,7 @@ class Bank:
     async def watch_memory(self) -> None:
         while True:
             running = [node.pid for node in self.cluster.nodes.values() if node.running]
-            self.memory_max = max([self.memory_max, *map(_anonymous_bytes, running)])
+            self.memory_max = max([self.memory_max, *map(anonymous_bytes, running)])
             await trio.sleep(MEMORY_EVERY_S)
 
     async def status(self) -> NodeStatus:
@@ -104,9 +104,3 @@ async def _timed(firsts: range, send: Callable[[int], Awaitable[None]], callers:
 
     await for_each(firsts, call, callers)
     return workloads.Rate(firsts.stop, time.perf_counter() - began, sorted(latencies))
-
-
-def _anonymous_bytes(pid: int) -> int:
-    """0: the process is ending."""
-    _, found, after = Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")
-    return int(after.split()[0]) * 1024 if found else 0
