@@ -12,6 +12,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.client.results import rfc3339
+from bankd.types import AGE_UNKNOWN_MS
 from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
@@ -64,6 +65,10 @@ class Column:
 
 def to_the_millisecond(time_ns: int) -> str:
     return f"{rfc3339(time_ns)[:-7]}Z"
+
+
+def how_old(age_ms: int) -> str:
+    return "of unknown age" if age_ms == AGE_UNKNOWN_MS else f"{age_ms} ms old"
 
 
 def milliseconds(microseconds: float) -> str:

@@ -16,6 +16,7 @@ from bankctl.errors import CommandFailed, Failure, exit_code, failure_of, interr
 from bankctl.output import Host, Printer
 from bankctl.parser import TOKEN_VARIABLE, Options
 from bankd.errors import BankError, Code, Exit, OutcomeUnknown
+from bankd.types import LINEARIZABLE, ReadMode
 
 if TYPE_CHECKING:
     from bankd.client import SyncBankClient
@@ -119,12 +120,12 @@ class CommandContext:
         """Whether --timeout leaves more than that."""
         return self.options.timeout is None or time.monotonic() - self._started_at + seconds < self.options.timeout
 
-    def last_index(self, limit_s: float = LOOK_UP_S) -> int:
-        """Return the log index of a linearizable read. It covers every write that was acknowledged before the call.
+    def last_index(self, limit_s: float = LOOK_UP_S, read: ReadMode = LINEARIZABLE) -> int:
+        """Return the log index of a read. That of a linearizable one covers every write that was acknowledged before the call.
 
         Raises BankError: no quorum answers.
         """
-        return self.bank.list_accounts(limit=1, timeout_s=min(self.left_s() or limit_s, limit_s)).index
+        return self.bank.list_accounts(limit=1, read=read, timeout_s=min(self.left_s() or limit_s, limit_s)).index
 
     def out_of_time(self) -> CommandFailed:
         message = f"the command did not end within {self.options.timeout:g} s"

@@ -86,7 +86,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
     "DISK_FULL": "nothing was changed; make room there, or let another lead: bankctl cluster transfer-leader",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
-    "HISTORY_DAMAGED": "nothing was changed; try again while other nodes run: they have the file",
+    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, which other nodes and backups have",
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",
     "MEMBER_NOT_CONNECTED": "nothing was changed; start it, or remove it: bankctl cluster remove-node",
     "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",
@@ -146,6 +146,8 @@ def message_of(error: BankError) -> str:
 
 def hint_of(error: BankError, code: Exit) -> str:
     tx_id = error.metadata.get("client_tx_id", "")
+    if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
+        return f"it was refused, is returned already, or is a reversal itself; see: bankctl status {error.metadata['reverses']}"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"transfer {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):

@@ -170,10 +170,10 @@ def problem_of(node: NodeView) -> str:
         return why_unreachable(node)
     if why := why_not_counted(node):
         return why
+    if refusing := _shortages(node, refuses_writes=True):  # first: without a history file it may never catch up
+        return refusing
     if node.status.catches_up:
         return f"applies its log, and answers no calls yet (applied {node.status.applied_index})"
-    if refusing := _shortages(node, refuses_writes=True):
-        return refusing
     if not node.status.disk_nearly_full:  # all that nodes of version 0.1 report
         return ""
     free = byte_size(node.status.disk_free_bytes)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from bankctl.columns import INT, MONEY, TEXT, TIME, Column, Row, to_the_millisecond
+from bankctl.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
 from bankctl.command_context import CommandContext, Stopwatch, writing
 from bankctl.errors import usage
 from bankctl.output import Listing, Record
@@ -100,7 +100,7 @@ def balance(
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": name, "age_ms": age_ms}
     row = {**row, "after_index": at_index, "before": before_ns}
-    how = name if age_ms is None else f"{name} ({age_ms} ms old)"
+    how = name if age_ms is None else f"{name} ({how_old(age_ms)})"
     index = f"index {found.index}"
     if at_index is not None:
         index = f"after index {at_index}, read at {index}"

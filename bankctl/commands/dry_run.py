@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, SEVERITY, row_of
-from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
 from bankctl.lookups import Lookups
@@ -75,7 +75,7 @@ def dry_run(context: CommandContext, requests: Sequence[TransferRequest], as_of:
 def head_of(as_of: AsOf) -> Record:
     name = read_name(as_of.read)
     row: Row = {"dry_run": True, "as_of_index": as_of.index, "read": name, "age_ms": as_of.age_ms}
-    age = "" if as_of.age_ms is None else f" ({name}, {as_of.age_ms} ms old)"
+    age = "" if as_of.age_ms is None else f" ({name}, {how_old(as_of.age_ms)})"
     return Record(HEAD, row, f"dry run as of index {as_of.index}{age}: nothing is sent")
 
 

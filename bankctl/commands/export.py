@@ -100,7 +100,7 @@ class Source:
 
     def find(self, since_ns: int) -> str:
         """Return a position with all changes from this time on behind it, and no others."""
-        first, last = 0, self._context.last_index() if since_ns else 0
+        first, last = 0, self._context.last_index(read=self._read) if since_ns else 0
         while first < last:
             middle = (first + last) // 2
             found = self._first_behind(str(middle))
@@ -112,7 +112,7 @@ class Source:
 
     def pages(self, position: str, until_ns: int | None) -> Iterator[Sequence[Change]]:
         """Yield the changes behind a position that were made before this time, and before the command began."""
-        begin, end = int(position.partition("_")[0]), self._context.last_index()
+        begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
         progress, count, more = self._context.printer.progress(), 0, True
         try:
             while more:
@@ -124,7 +124,7 @@ class Source:
                 position, more = page.position, page.more and len(changes) == len(page.changes)
                 count += len(changes)
                 if changes:
-                    progress.reach(changes[-1].index - begin, end - begin, f"{count} changes, log")
+                    progress.reach(changes[-1].index - begin, end - begin, f"{count} changes, log entries")
         finally:
             progress.hide()
 

@@ -133,10 +133,11 @@ def statement(
     timezone: tzinfo,
     read: ReadMode,
 ) -> Exit:
-    if (month is None) is (since is None):
-        raise usage("a statement needs its period", "add --month 2026-11, or --since and --until")
-    if month is not None and until is not None:
-        raise usage("--month and --until name two ends of the period", "give --since and --until, or --month alone")
+    if month is None and since is None:
+        raise usage("a statement needs its period", "add --month 2026-11, or --since and perhaps --until")
+    if month is not None and (since or until):
+        flag = "--since" if since else "--until"
+        raise usage(f"--month and {flag} name two periods", "give --since and --until, or --month alone")
     first, last = (since, until) if month is None else (month, next_month(month))
     since_ns, until_ns = moments(first, last, timezone)
     found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
@@ -145,7 +146,8 @@ def statement(
         raise CommandFailed(Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message))
     period: Row = {"account": account, "since": since_ns, "until": until_ns}
     end = "now" if until_ns is None else to_the_millisecond(until_ns)
-    head = Record(PERIOD, period, f"{account}, from {to_the_millisecond(since_ns)} to {end}")
+    zone = "" if str(timezone) == "UTC" else f" (the period of {timezone}; all times are UTC)"
+    head = Record(PERIOD, period, f"{account}, from {to_the_millisecond(since_ns)} to {end}{zone}")
     rows = lines(context, found, since_ns, until_ns, read)
     context.printer.listing(Listing("lines", STATEMENT, rows, head=head))
     if until_ns is not None and until_ns > time.time_ns():

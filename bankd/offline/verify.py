@@ -25,6 +25,7 @@ from bankd.offline.report import LogSummary, Report, SnapshotLine, as_json, as_t
 from bankd.offline.small_files import STATE_FILE, check_marker, check_meta, check_peers, check_state
 from bankd.offline.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
 from bankd.offline.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
+from bankd.snapshot.files import refuse_backup_folder
 from bankd.storage.file_names import (
     DAMAGED_SUFFIX,
     FORMER,
@@ -200,6 +201,7 @@ def require_data_dir(path: Path) -> None:
     if META_RESTORING in names:
         raise DataDirUnusable(f"a restore into {path} was interrupted: run the same `bankd restore` again")
     if META not in names and WAL not in names:
+        refuse_backup_folder(path)
         raise FileUnusable(
             f"{path} is not a data directory: it holds neither {META} nor {WAL}/ (name what node.data_dir names)"
         )

@@ -27,7 +27,7 @@ from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
 from bankd.storage.disk import OsDisk, OsFile
-from bankd.storage.file_names import TEMPORARY_SUFFIX
+from bankd.storage.file_names import SNAPSHOT_SUFFIXES, TEMPORARY_SUFFIX
 from bankd.storage.pending_file import PendingFile
 from bankd.storage.snapshot_format import HEADER_BYTES_MAX, SnapshotDamaged, SnapshotHeader, decode_header
 from bankd.storage.snapshot_reader import SnapshotReader
@@ -108,10 +108,17 @@ def open_read_only(path: Path) -> OsFile:
     """Raises FileUnusable: there is no such file, or it is not for us to read."""
     try:
         if not stat.S_ISREG(os.stat(path).st_mode):  # asked before: to open a pipe would wait for its other end
+            refuse_backup_folder(path)
             raise FileUnusable(f"{path} is not a file (check the path)")
         return OsFile(path, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
     except OSError as error:
         raise unusable(path, error) from error
+
+
+def refuse_backup_folder(path: Path) -> None:
+    """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one. Their names begin with their index."""
+    if backups := [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]:
+        raise FileUnusable(f"{path} is a folder of backups (name one of them; the newest is {max(backups)})")
 
 
 def unusable(path: Path, error: OSError) -> FileUnusable:

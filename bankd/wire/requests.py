@@ -310,7 +310,7 @@ def _refuse_history(account: AccountId | None, limit: int, what: str) -> Refusal
     if account is not None and (refusal := validate_account_id(account, system_allowed=True)):
         return refusal
     if account == OPENING_ACCOUNT:
-        message = f"{account} has no transfers: it pays the opening balances, which ListAccounts shows"
+        message = f"{account} has no transfers: it pays the opening balances, which the list of accounts shows"
         return Refusal(Code.INVALID_ARGUMENT, "SYSTEM_ACCOUNT", message, metadata={"account": account})
     if limit > PAGE_TRANSFERS_MAX:
         message = f"a page has at most {PAGE_TRANSFERS_MAX} {what}, {limit} were asked for"

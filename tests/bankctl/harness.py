@@ -8,6 +8,8 @@ import attrs
 from bankctl.cli import run
 from bankctl.output import Host
 from bankd.errors import Exit
+from bankd.wire.methods import Method
+from bankd.wire.requests import Read, decode_request
 
 
 class Terminal(StringIO):
@@ -52,3 +54,9 @@ def ask(cluster, *words, **process):
     """Type a command, in one piece or in several, for the first node of a cluster."""
     environ = {"BANKCTL_ENDPOINTS": cluster[0].address, "NO_COLOR": "1"}
     return bankctl(*" ".join(words).split(), environ=environ, **process)
+
+
+def read_modes(server):
+    """Of the reads that a fake server has got."""
+    requests = [decode_request(Method(method), body) for method, body in server.requests]
+    return [request.mode for request in requests if isinstance(request, Read)]

@@ -312,6 +312,7 @@ def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, ser
     ask("reverse t1 --tx-id r1")
     ran = ask("reverse r1 --tx-id r2")
     assert ran.err.startswith("error: INVALID_REVERSAL: nothing of transfer r1 could be reversed (")
+    assert ran.err.endswith(" or is a reversal itself; see: bankctl status r1)\n")
     assert "refused: invalid reversal (nothing of r1 could be reversed)" in ask("status r2").out
 
 

@@ -6,6 +6,7 @@ import pytest
 from bankctl.commands import cluster as commands
 from bankd.cluster_view import checks_of, unfinished_change, view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
+from bankd.node.supplies import history_shortage
 from bankd.status import MeshMember, NodeStatus, SecurityStatus, Shortage
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 from tests.bankctl.harness import ask, bankctl
@@ -122,6 +123,11 @@ def test_a_node_that_applies_its_log_is_not_healthy_yet(cluster):
     ran = ask(cluster, "cluster health")
     assert ran.exit is Exit.UNHEALTHY
     assert ran.lines[1] == "FAIL  n1        applies its log, and answers no calls yet (applied 1)"
+
+
+def test_a_node_that_cannot_apply_its_log_after_a_start_names_the_file_that_it_lacks(cluster):
+    cluster[0].catches_up, cluster[0].shortages = True, (history_shortage(["0-ab.rows"], refuses_writes=True),)
+    assert ask(cluster, "cluster health").lines[1].startswith("FAIL  n1        cannot read hist/0-ab.rows: ")
 
 
 def test_health_warns_of_what_a_node_runs_out_of_and_fails_when_it_refuses_writes(cluster):

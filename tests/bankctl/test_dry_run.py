@@ -6,9 +6,7 @@ from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
-from bankd.wire.methods import Method
-from bankd.wire.requests import Read, decode_request
-from tests.bankctl.harness import bankctl
+from tests.bankctl.harness import bankctl, read_modes
 
 FILE = b"""from,to,amount,tx_id,memo
 acct1,acct2,2.00,old,
@@ -139,11 +137,6 @@ def test_what_the_cluster_can_record_only_after_its_upgrade_is_refused_before_it
     assert f"CLUSTER_VERSION_TOO_LOW: {column} needs cluster version {needed}, and this cluster has" in ran.err
     server.bank.version = needed
     assert "would be committed" in ask("batch - --format csv --dry-run", stdin=file).out
-
-
-def read_modes(server):
-    requests = [decode_request(Method(method), body) for method, body in server.requests]
-    return [request.mode for request in requests if isinstance(request, Read)]
 
 
 @pytest.mark.parametrize(

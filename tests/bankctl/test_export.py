@@ -14,7 +14,8 @@ from bankctl.commands import export
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
-from tests.bankctl.harness import bankctl
+from bankd.types import Stale
+from tests.bankctl.harness import bankctl, read_modes
 from tests.client.fake_server import FakeServer
 
 
@@ -61,6 +62,12 @@ def test_a_later_run_adds_what_is_new(ask, file):
     assert ask(f"export {file}").lines == [f"{file}  1 changes added   position 7_1"]
     assert rows_of(file)[-1]["tx_id"] == "new"
     assert ask(f"export {file} -o json").json["added"] == "0"
+
+
+def test_a_stale_export_needs_no_quorum(ask, server, file):
+    server.requests.clear()
+    assert ask(f"export {file} --since 2026-11-02 --read stale").exit is Exit.OK
+    assert set(read_modes(server)) == {Stale()}
 
 
 def test_a_period_has_its_changes_alone(ask, file):

@@ -59,6 +59,8 @@ def test_months_are_those_of_the_time_zone_that_is_given(ask):
     in_zurich = ask("statement acct1 --month 2025-11 --timezone Europe/Zurich -o json").json
     assert [line.get("tx_id") for line in in_zurich["lines"]] == [None, "t1", "t2", None]
     assert in_zurich["since"] == "2025-10-31T23:00:00.000000000Z"
+    head = ask("statement acct1 --month 2025-11 --timezone Europe/Zurich -o text").lines[0]
+    assert head.endswith("2025-11-30T23:00:00.000Z (the period of Europe/Zurich; all times are UTC)")
 
 
 @pytest.mark.usefixtures("paid")
@@ -98,12 +100,13 @@ def test_a_history_for_people_has_the_balance_after_each_transfer(ask):
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("statement acct1", "add --month 2026-11, or --since and --until"),
+        ("statement acct1", "add --month 2026-11, or --since and perhaps --until"),
+        ("statement acct1 --month 2025-11 --since 2025-11-15", "--month and --since name two periods"),
         ("statement acct1 --month 2025-13", "'2025-13' is not a month: write it as 2026-11"),
         ("history --since yesterday", "'yesterday' is not a time: write it as 2026-11-01"),
         ("history --timezone Mars/Base", "'Mars/Base' is not a time zone that this machine knows"),
         ("balance acct1 --at 2025-11-01 --at-index 3", "name two balances"),
-        ("statement acct1 --month 2025-11 --until 2025-11-15", "--month and --until name two ends of the period"),
+        ("statement acct1 --month 2025-11 --until 2025-11-15", "--month and --until name two periods"),
         ("statement acct1 --since 2025-11-15 --until 2025-11-01", "--until is before --since"),
         ("history --since 2025-11-15 --until 2025-11-01", "--until is before --since"),
     ],

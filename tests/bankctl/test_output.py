@@ -5,10 +5,11 @@ from io import BytesIO, StringIO
 
 import pytest
 
-from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column
+from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old
 from bankctl.errors import Failure
 from bankctl.output import TABLE_BLOCK_ROWS, Format, Host, Listing, Printer, Record
 from bankd.errors import Code, Exit
+from bankd.types import AGE_UNKNOWN_MS
 from tests.bankctl.harness import Terminal
 
 COLUMNS = (
@@ -186,3 +187,7 @@ def test_one_thing_has_the_same_forms():
         "jsonl": '{"name":"a","amount":"1"}\n',
         "csv": "name,amount\na,0.01\n",
     }
+
+
+def test_an_age_that_a_node_does_not_know_is_no_number():
+    assert [how_old(age_ms) for age_ms in (7, AGE_UNKNOWN_MS)] == ["7 ms old", "of unknown age"]

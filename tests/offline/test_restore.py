@@ -232,6 +232,15 @@ def test_damaged_backup_leaves_no_trace(tmp_path, backup):
     assert not (tmp_path / "data").exists()
 
 
+def test_for_a_folder_of_backups_the_newest_one_is_named(tmp_path, backup, capsys):
+    folder = tmp_path / "backups"
+    folder.mkdir()
+    *_, newest = [shutil.copy(backup, folder / name) for name in (f"{9:020}-{1:020}.snap", f"{10:020}-{1:020}.state")]
+    for words in (["verify", str(folder)], ["restore", str(folder), str(config_file(tmp_path))]):
+        assert main(words) == 2
+        assert capsys.readouterr().err.endswith(f" (name one of them; the newest is {newest})\n")
+
+
 def test_wrong_arguments_are_refused_in_one_line(tmp_path, backup, capsys):
     file = str(config_file(tmp_path))
     damaged = Path(shutil.copy(backup, tmp_path / "damaged.snap"))

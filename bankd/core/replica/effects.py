@@ -23,8 +23,6 @@ from bankd.errors import Refusal
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport, SnapshotTaken
 from bankd.types import LogIndex, Term, TimeNs, frozen
 
-AGE_UNKNOWN_MS = 2**63 - 1  # no read round has been confirmed since this process started
-
 
 @frozen
 class ReadDone:

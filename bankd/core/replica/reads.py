@@ -27,10 +27,10 @@ import attrs
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.replica import refusals
-from bankd.core.replica.effects import AGE_UNKNOWN_MS, AnswerCall, ReadDone
+from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
 from bankd.errors import Refusal
-from bankd.types import AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second

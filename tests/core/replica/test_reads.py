@@ -1,10 +1,9 @@
 """When a read can be answered: reads share rounds, and a round only confirms reads that arrived before it."""
 
 from bankd.core.ledger.queries import GetBalance
-from bankd.core.replica.effects import AGE_UNKNOWN_MS
 from bankd.core.replica.events import ReadCall
 from bankd.core.replica.reads import Reads
-from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
+from bankd.types import AGE_UNKNOWN_MS, LINEARIZABLE, AtLeast, Bounded, Stale
 
 MS = 1_000_000
 FAR = 10**18

@@ -19,7 +19,7 @@ from typing import Final
 
 from bankd.core.ledger.commands import AccountCreated, TransfersDone
 from bankd.core.raft.messages import Entry, EntryType
-from bankd.core.replica.effects import AGE_UNKNOWN_MS, ReadDone, Reply, Result
+from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.errors import Code, Refusal
 from bankd.simulator.world.judges.bank import Bank
@@ -30,7 +30,7 @@ from bankd.simulator.world.judges.states import States
 from bankd.simulator.world.judges.waiting_calls import WaitingCall, WaitingCalls
 from bankd.simulator.world.plan import Plan
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport
-from bankd.types import AtLeast, Bounded, Linearizable, LogIndex, NodeId, TimeNs
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, TimeNs
 from bankd.wire.entries import encode_batch_head
 
 HEAD_BYTES: Final = len(encode_batch_head(TimeNs(0)))
