@@ -237,7 +237,7 @@ def _fits(indexed: Sequence[HistoryFile], files: Sequence[HistoryFile]) -> bool:
 
 
 def _replace(index: IdIndex, old: Sequence[Segment], new: Sequence[Segment]) -> None:
-    """Free the old filters first: both at once may take 170 MB more. Meanwhile ids are in doubt, which costs look-ups and nothing else."""
+    """Free the old filters first: both at once may take 160 MB more. Meanwhile ids are in doubt, which costs look-ups and nothing else."""
     index.replace(old, new)
     for segment in old:
         segment.filter = None

@@ -11,7 +11,7 @@ is written again at most once for each doubling of the history, and there are as
 One thread changes the list of segments, and reads them. The event loop calls `in_doubt` at the same time. That is safe, because the list is replaced
 as a whole.
 
-Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and 1.5 to 1.85 beyond 35 million (`filter_bits`).
+Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and 1.4 to 1.7 beyond 35 million (`filter_bits`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,7 +28,7 @@ from bankd.storage.id_segment import Segment, parts_of
 from bankd.storage.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes
 
 ROWS_END: Final = 2**32  # later rows stay in memory: here their ids would not be found, and count as new
-FILTER_BITS_MIN: Final = 12
+FILTER_BITS_MIN: Final = 11
 FILTER_BITS_MAX: Final = 24
 FILTER_BITS_OF_ALL_FILES: Final = 1536  # for one id of each; 50 MB with 262,144 ids in a file
 _PROBED_MIN: Final = 12  # fewer ids are looked up faster one by one

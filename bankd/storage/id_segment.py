@@ -16,9 +16,10 @@ Its file is called `<first file>-<last file><suffix of these files>.ids`.
 """
 
 import re
+from array import array
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from itertools import accumulate, pairwise
+from itertools import pairwise
 from struct import Struct
 from typing import Any, Final, Protocol
 
@@ -123,13 +124,13 @@ def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: i
     """Merge tables into the bytes of a segment, a part in each step. `filter_bits`: for each record. Raises SegmentUnusable, for a source."""
     buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
     filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
-    sizes, crcs = list[int](), list[int]()
+    sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
     for number in range(parts):
         table = Table.merged([source.part(number, parts) for source in sources])
         blocks = _encode_buckets(table, number * buckets // parts, buckets // parts, buckets)
         blocks.append(encode_part(table.hashes(), number, parts, filter_blocks))
-        sizes += map(len, blocks)
-        crcs += map(crc32c, blocks)
+        sizes.extend(map(len, blocks))
+        crcs.extend(map(crc32c, blocks))
         yield b"".join(blocks)
     greatest = contents.greatest.encode()
     assert len(greatest) in (0, UUID_LETTERS), f"{greatest!r} does not fit, and all newer ids would count as new"
@@ -137,7 +138,7 @@ def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: i
     directory = b"".join([
         _HEAD.pack(FORMAT, len(contents.files), *rows, contents.records, buckets, filter_blocks, greatest),
         *[_FILE.pack(file.content_id, file.size_bytes) for file in contents.files],
-        np.array([*accumulate(sizes)], "<u8").tobytes(),
+        np.cumsum(sizes, dtype=np.uint64).astype("<u8").tobytes(),
         np.array(crcs, "<u4").tobytes(),
     ])  # fmt: skip
     yield directory + _FOOTER.pack(len(directory), crc32c(directory))

@@ -320,7 +320,7 @@ def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_
     assert named.tolist() == [filter_.may_have_one(hash_, bits_of(hash_)) for hash_ in others.tolist()]
 
 
-def test_filters_of_a_hundred_million_ids_stay_below_175_mb():  # B1
+def test_filters_of_a_hundred_million_ids_stay_below_165_mb():  # B1
     @attrs.frozen
     class File:
         number: int
@@ -330,4 +330,4 @@ def test_filters_of_a_hundred_million_ids_stay_below_175_mb():  # B1
         for size in (1 << power for power in range(8, -1, -1) if count & 1 << power):
             bits += size * 262_144 * filter_bits([File(number) for number in range(first, first + size)])
             first += size
-        assert bits / 8 < 175e6
+        assert bits / 8 < 165e6
