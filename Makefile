@@ -119,7 +119,7 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 	$(PY) -m bench.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 	$(if $(ROWS),,$(PY) -m bench.lone_transfers)
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 17 minutes, on a quiet machine)
+performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 15 minutes, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md
 	$(PY) -m bench.lone_transfers --page docs/performance.md
 	$(PY) -m bench.many_connections --page docs/performance.md
