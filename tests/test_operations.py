@@ -65,7 +65,7 @@ class Told(CommandContext):
     def statuses(self, timeout_s):
         return [(MEMBERS[node.node_id], node) for node in self.nodes]
 
-    def list_accounts(self, limit, timeout_s):
+    def list_accounts(self, limit, read, timeout_s):
         return self
 
 

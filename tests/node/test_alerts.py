@@ -208,7 +208,7 @@ FAULTS = [
     (disk_is_slow, 150, {"BankDiskSlow": 1}),
     (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
-    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, although it restarts before a scrape
+    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),
     (certificate_is_old, 15, {"BankCertificateExpires": 1}),
