@@ -86,7 +86,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
     "DISK_FULL": "nothing was changed; make room there, or let another lead: bankctl cluster transfer-leader",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
-    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, which other nodes and backups have",
+    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",
     "MEMBER_NOT_CONNECTED": "nothing was changed; start it, or remove it: bankctl cluster remove-node",
     "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",

@@ -28,8 +28,9 @@ AccountId = NewType("AccountId", str)
 TxId = NewType("TxId", str)  # a client's id for one intended write
 TimeNs = NewType("TimeNs", int)  # nanoseconds since 1970 UTC, stamped by a leader
 
-# Amounts and balances are ints of minor units ("cents"); balances stay inside a signed 64-bit word.
 AGE_UNKNOWN_MS: Final = 2**63 - 1  # of a stale read: no quorum has confirmed a leader to the node since it started
+
+# Amounts and balances are ints of minor units ("cents"); balances stay inside a signed 64-bit word.
 BALANCE_MAX: Final = 2**63 - 1
 BALANCE_MIN: Final = -(2**63)
 

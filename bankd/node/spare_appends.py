@@ -33,7 +33,7 @@ class SpareAppends:
         self._timer = trio.CancelScope()
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
-        """Send messages, except appends that can wait. What is held for a member leaves before any other message to it."""
+        """Send messages, except appends that can wait. These leave before any other message to their member."""
         was_holding, due = bool(self._held), list[PeerMessage]()
         for message in messages:
             if isinstance(message, AppendRequest):

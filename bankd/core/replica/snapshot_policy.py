@@ -12,7 +12,7 @@ closely. The log is kept from the last snapshot but one, and would then be very 
 In a cluster with history files a snapshot costs little more than the accounts. There one is also due
 - after each entry that brings the transfers, or the requests, to a multiple of `rows`, half a file of transfers. Only a snapshot lets rows leave the
   memory, and at the end of a file it has nearly none of them itself. So memory and the log stay near the size of one file. The one in the middle is
-  for a start, which reads a row from a snapshot in a third of the time that applying it again takes;
+  for a start, which reads a row from a snapshot faster than it applies it again;
 - after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
 - after the entry that raises the cluster to this version, if it has so many of either already.
 With more than `rows` accounts every second of these is left out, and so on.
