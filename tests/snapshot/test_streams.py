@@ -264,7 +264,7 @@ def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earl
 def test_a_page_of_changes_is_read_a_few_blocks_at_a_time(tmp_path, bank, monkeypatch):
     """Entries that need old transfers wait for each such step."""
     monkeypatch.setattr(history_reads, "BLOCKS_STEP", 1)
-    monkeypatch.setattr(history_reads, "PLACES_STEP", 1)
+    monkeypatch.setattr(history_reads, "ROWS_MAX", FILE_ROWS)  # each of these files is one block
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)
     wanted = bank.ledger.read(ListChanges(ChangePosition(1, 0)))
