@@ -59,10 +59,13 @@ class HelpRequest:
     subject: Command | Group
 
 
+class UnknownFlag(Exception):
+    """No command has it. The text is the flag as it was typed."""
+
+
 def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> Invocation | HelpRequest:
     """Raises CommandFailed (usage): it cannot be understood."""
-    known = {word: flag for flag in grammar.every_flag() for word in flag.words}
-    given, words = split_flags(known, argv)
+    given, words = split_flags(grammar, argv)
     found, arguments, asks_help = find_command(grammar, [VERSION] if "version" in given else words)
     if asks_help or "help" in given or not argv:
         return HelpRequest(found)
@@ -97,21 +100,28 @@ def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
     return asked in ("json", "jsonl")
 
 
-def split_flags(known: Mapping[str, Flag], argv: Sequence[str]) -> tuple[dict[str, str], list[str]]:
+def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[dict[str, str], list[str]]:
     """The text given for each flag, by its name (a switch has ""), and the words that belong to none."""
+    known = {word: flag for flag in grammar.every_flag() for word in flag.words}
     given: dict[str, str] = {}
     words: list[str] = []
     rest = iter(argv)
-    for word in rest:
-        if word == "--":
-            words.extend(rest)
-        elif word.startswith("--"):
-            name, equals, text = word.partition("=")
-            read_flag(known, name, text if equals else None, rest, given)
-        elif word.startswith("-") and not word[1:2].isdigit() and word != "-":
-            read_short_flags(known, word, rest, given)
-        else:
-            words.append(word)
+    try:
+        for word in rest:
+            if word == "--":
+                words.extend(rest)
+            elif word.startswith("--"):
+                name, equals, text = word.partition("=")
+                read_flag(known, name, text if equals else None, rest, given)
+            elif word.startswith("-") and not word[1:2].isdigit() and word != "-":
+                read_short_flags(known, word, rest, given)
+            else:
+                words.append(word)
+    except UnknownFlag as unknown:
+        found, _, _ = find_command(grammar, words)
+        flags = grammar.every_flag() if isinstance(found, Group) else grammar.flags_of(found)
+        meant = suggestion(str(unknown), [flag.word for flag in flags])
+        raise usage(f"unknown flag {unknown}{meant}", see(found)) from None
     return given, words
 
 
@@ -141,7 +151,7 @@ def read_flag(
 
 def lookup(known: Mapping[str, Flag], word: str, *, typed: str) -> Flag:
     if word not in known:
-        raise usage(f"unknown flag {typed}{suggestion(typed, known)}")
+        raise UnknownFlag(typed)
     return known[word]
 
 
