@@ -7,14 +7,15 @@ The client of a gateway process sends a call again while there is no leader, or 
 (`bankd/client/core.py`): within the caller's time, with the same id, and a call whose outcome is not known ends with an error that says so.
 
 Writes that come together are a group. While GROUPS_MAX groups wait for their answers, further writes wait here, and become the next group. So
-many callers share few log entries, and a lone caller never waits for others.
+many callers share few log entries, and a lone caller never waits for others. The transfers or balances that one caller asks for together are one request
+(bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
 
 Writes that wait for a leader are not tried before there is one. Calls that wait are then tried in slices, between which all other tasks of the
 node run: after a failure there may be thousands, and the heartbeats of a new leader must not wait for them.
 """
 
-from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
 from os import urandom
@@ -28,17 +29,17 @@ from bankd.client.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Refusal
+from bankd.gateway.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX
 from bankd.gateway.errors import TOKEN_NEEDED
 from bankd.gateway.node_call import Call, ErrorFor, Group, late_error
-from bankd.gateway.node_connection import CallerConnection
+from bankd.gateway.node_connection import CallerConnection, NodeAnswer
 from bankd.gateway.service import Answer, Forget, nothing, our_fault
-from bankd.node.connection import DEADLINE_S_DEFAULT
 from bankd.node.fair_queue import SLICE_S
 from bankd.node.health import STARTING, Health
 from bankd.node.node import Node
 from bankd.node.sender import AutoResetEvent
 from bankd.tracing.setup import is_on
-from bankd.wire.frames import Frame, FrameKind
+from bankd.wire.frames import FrameKind
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.refusal_codec import decode_refusal
 
@@ -73,6 +74,7 @@ class NodeCalls:
         self._next_group = Group()
         self._groups = 0  # that wait for answers
         self._held: OrderedDict[Call, None] = OrderedDict()  # writes for the group after the next answers
+        self._unbundled: defaultdict[CallerConnection, list[Call]] = defaultdict(list)  # since the last flush
         self._woken = AutoResetEvent()
         self._is_answering = False
         self._closed = False
@@ -113,11 +115,13 @@ class NodeCalls:
             self._woken.set()
         elif node is not None and node.replica.has_read_round and not self._next_group.count:
             # Reads would only wait for the next round. What ends the present one arrives soon, and they are submitted together with that.
+            self._send_bundles()
             self._wake_by(trio.current_time() + TIMER_S)
         else:
             self._submit()
 
     def _submit(self) -> None:
+        self._send_bundles()
         if self._next_group.count:
             self._groups += 1
             self._next_group = Group()
@@ -183,20 +187,19 @@ class NodeCalls:
         has_leader = self._node.replica.leads or (link is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
-    def _number(self, call: Call) -> int:
+    def _number(self, call: Call) -> None:
         """Each try has a number of its own, so that a late answer to another one is not taken for this one's."""
         self._calls.pop(call.number, None)
         self._last_number += 1
         call.number = self._last_number
         self._calls[call.number] = call
-        return call.number
 
     def _try(self, call: Call, now_s: float) -> None:
         if call.deadline_s <= now_s:  # sent now, a write could take effect although its time is over
             self._end(call)
             self._fail(call, late_error)
             return
-        number = self._number(call)
+        self._number(call)
         call.retry_s = inf
         call.tries += 1
         node = self._node
@@ -211,10 +214,36 @@ class NodeCalls:
         if call.method in WRITES:
             call.group = self._next_group
             call.group.count += 1
-        node.receiver.turns.now_s = now_s  # from which the node counts the deadline
-        deadline_ms = int(min(max(call.deadline_s - now_s, 0.001), DEADLINE_S_DEFAULT) * 1000)
-        request = Frame(FrameKind.REQUEST, 0, call.method, deadline_ms, number, call.body)
-        caller.take([Frame(FrameKind.TRACE, 0, 0, 0, number, call.trace), request] if call.trace else [request])
+        if call.tries == 1 and call.method in BUNDLED and len(call.body) <= BUNDLED_BYTES_MAX and not call.trace:
+            self._unbundled[caller].append(call)
+        else:
+            caller.send(call)
+
+    def _send_bundles(self) -> None:
+        while self._unbundled:
+            caller, tried = self._unbundled.popitem()
+            calls = [call for call in tried if call.number in self._calls]  # the others have ended meanwhile
+            for first in range(0, len(calls), BUNDLE_CALLS_MAX):
+                self._send_bundle(caller, calls[first : first + BUNDLE_CALLS_MAX])
+
+    def _send_bundle(self, caller: CallerConnection, calls: Sequence[Call]) -> None:
+        try:
+            alone = caller.send_bundle(calls) if len(calls) > 1 else calls
+        except Exception:  # it shall end only the call that causes it
+            our_fault()
+            for call in calls:
+                self._try_alone(call, in_doubt=True)
+            return
+        for call in alone:
+            self._attempt(_send_on, call, caller)
+
+    def _try_alone(self, call: Call, *, in_doubt: bool) -> None:
+        """Its bundle has brought it no answer. `in_doubt`: that may have taken effect."""
+        self._leave_group(call)
+        call.is_on_node = False
+        call.in_doubt |= in_doubt and call.method in WRITES
+        call.retry_s = trio.current_time()
+        self._due_by(call.retry_s)
 
     def follow_node(self) -> None:
         """Notice that the node has restarted within its process. It loses its calls, as over a connection that breaks. Also called while there
@@ -222,6 +251,7 @@ class NodeCalls:
         node = self._health.node
         if node is not self._node:
             self._node, self._callers = node, {}
+            self._unbundled.clear()
             for call in list(self._calls.values()):
                 if call.is_on_node:
                     lost = refusals.outcome_unknown(None) if call.method in WRITES else STARTING
@@ -240,28 +270,32 @@ class NodeCalls:
         caller = self._callers[token, host, writes] = CallerConnection(node, name or host, rights, self._take)
         return caller
 
-    def _take(self, frames: Iterable[Frame]) -> None:
+    def _take(self, answers: Iterable[NodeAnswer]) -> None:
         """The node has answered."""
         self._is_answering = True
         try:
-            self._together(partial(self._take_answers, frames))
+            self._together(partial(self._take_answers, answers))
         finally:
             self._is_answering = False
 
-    def _take_answers(self, frames: Iterable[Frame]) -> None:
-        for frame in frames:
-            call = self._calls.get(frame.call_id)
-            if call is not None:  # otherwise its caller waits no more, or it was sent again
-                self._attempt(self._take_answer, call, frame)
+    def _take_answers(self, answers: Iterable[NodeAnswer]) -> None:
+        for kind, number, body in answers:
+            call = self._calls.get(number)
+            if call is None:  # its caller waits no more, or it was sent again
+                continue
+            if body is None:
+                self._try_alone(call, in_doubt=kind is FrameKind.RESPONSE)
+            else:
+                self._attempt(self._take_response if kind is FrameKind.RESPONSE else self._take_refusal, call, body)
 
-    def _take_answer(self, call: Call, frame: Frame) -> None:
-        if frame.kind is FrameKind.RESPONSE:
-            self._lost_leader = self._lost_leader and call.method not in WRITES
-            answer = call.as_first_answer(frame.body) if call.in_doubt else frame.body
-            self._end(call)
-            call.answer(answer)
-        else:
-            self._refused(call, decode_refusal(frame.body), trio.current_time())
+    def _take_response(self, call: Call, body: bytes) -> None:
+        self._lost_leader = self._lost_leader and call.method not in WRITES
+        answer = call.as_first_answer(body) if call.in_doubt else body
+        self._end(call)
+        call.answer(answer)
+
+    def _take_refusal(self, call: Call, body: bytes) -> None:
+        self._refused(call, decode_refusal(body), trio.current_time())
 
     def _refused(self, call: Call, refusal: Refusal, now_s: float) -> None:
         is_unknown = refusal.reason == "OUTCOME_UNKNOWN"
@@ -356,6 +390,10 @@ class _Slice:
     @property
     def has_time(self) -> bool:
         return trio.current_time() < self.now_s + SLICE_S
+
+
+def _send_on(call: Call, caller: CallerConnection) -> None:
+    caller.send(call)
 
 
 def _waits_for_end_of(why_not: Refusal, call: Call) -> bool:

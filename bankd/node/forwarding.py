@@ -12,7 +12,7 @@ from bankd.core.replica import refusals
 from bankd.errors import Code, Refusal
 from bankd.node.audit import Note, forwarded_answer
 from bankd.node.caller_limits import Places
-from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind, encode_frame
+from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind
 from bankd.wire.methods import WRITES
 from bankd.wire.refusal_codec import encode_refusal
 
@@ -27,7 +27,7 @@ class Caller(Protocol):
     caller: str
     forwarded_calls: int
 
-    def push(self, frame: bytes) -> bool: ...
+    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None: ...
     def flush(self) -> None: ...
 
 
@@ -75,7 +75,7 @@ class ForwardedCalls:
         if call.note is not None:
             call.note(forwarded_answer(answer))
         flags = answer.flags | FLAG_HOPPED  # so that the client may look for the leader itself
-        call.reply_to.push(encode_frame(answer.kind, call.method, call.call_id, answer.body, flags=flags))
+        call.reply_to.push_answer(answer.kind, call.method, call.call_id, answer.body, flags)
         return call.reply_to
 
     def expire(self, now_s: float) -> None:
@@ -100,5 +100,5 @@ def _answer_unknown(call: ForwardedCall) -> None:
     refusal = refusals.outcome_unknown(None) if call.method in WRITES else LEADERSHIP_UNKNOWN
     if call.note is not None:
         call.note(refusal)
-    call.reply_to.push(encode_frame(FrameKind.ERROR, call.method, call.call_id, encode_refusal(refusal)))
+    call.reply_to.push_answer(FrameKind.ERROR, call.method, call.call_id, encode_refusal(refusal))
     call.reply_to.flush()

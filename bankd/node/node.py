@@ -318,12 +318,12 @@ class Node:
             self.refuse(call.sender, call.call_id, call.method, body)
         else:
             self.counters.answered[call.method] += 1
-            call.sender.push(encode_frame(FrameKind.RESPONSE, call.method, call.call_id, body))
+            call.sender.push_answer(FrameKind.RESPONSE, call.method, call.call_id, body)
 
     def refuse(self, sender: FrameSender, call_id: int, method: int, refusal: Refusal) -> None:
         self.counters.count_refusal(method, refusal.reason)
         body = encode_refusal(self.book.with_address(refusal))
-        sender.push(encode_frame(FrameKind.ERROR, method, call_id, body))
+        sender.push_answer(FrameKind.ERROR, method, call_id, body)
 
     def observe(self, events: Sequence[ReplicaEvent]) -> None:
         node_id = self.identity.node_id

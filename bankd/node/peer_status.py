@@ -23,8 +23,8 @@ class ThisNode:
     caller = ""
     forwarded_calls = 0
 
-    def push(self, frame: bytes) -> bool:
-        return True
+    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
+        pass
 
     def flush(self) -> None:
         pass

@@ -22,6 +22,7 @@ import trio
 
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Transport
+from bankd.wire.frames import FrameKind, encode_frame
 
 CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
 # Of one send by the task. A connection that takes that much between two checks is not stalled.
@@ -131,6 +132,10 @@ class FrameSender:
         self._frames.append(frame)
         self._bytes += len(frame)
         return self._bytes <= self._bytes_max or self._relieve()
+
+    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
+        """Queue the answer to a call."""
+        self.push(encode_frame(kind, method, call_id, body, flags=flags))
 
     def flush(self) -> None:
         """Send what is queued, now or as soon as the kernel has room. Never waits."""
