@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from functools import cache, partial
 from typing import Final
 
 from hpack import Decoder, HPACKError
@@ -27,6 +26,7 @@ BLOCK_BYTES_MAX: Final = 64 * 2**10  # of the encoded fields of one call
 TABLE_FIELDS_MAX: Final = 32  # that are taken without the library, which limits the rest; each has at most 4 KiB
 # A field of the table is named by INDEXED plus its index, in one byte or as the sum of two (RFC 7541, 5.1 and 6.1).
 INDEXED: Final = 0x80
+LONG_INDEX: Final = 0xFF  # the first of two
 TABLE_SIZE_UPDATES: Final = range(0x20, 0x40)  # their first byte; allowed only before the first field (4.2)
 FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
 ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){1,%d}" % (FROM_TABLE.pattern, TABLE_FIELDS_MAX))
@@ -37,6 +37,8 @@ MALFORMED: Final = (b"", b"")  # stands for a field that breaks these rules
 
 Fields = Sequence[tuple[bytes, bytes]]
 Frame = tuple[int, int, int, bytes]  # kind, flags, stream and body
+
+_STATIC_TABLE: Final[Fields] = (MALFORMED, *HeaderTable.STATIC_TABLE)  # indexes begin with 1
 
 
 class Broken(Exception):
@@ -55,7 +57,8 @@ class FrameReader:
             None  # a HEADERS frame that goes on: its flags, stream and body
         )
         self._decoder = Decoder(BLOCK_BYTES_MAX)
-        self._from_table = cache(partial(_field_at, self._decoder.header_table))  # until the table may change
+        self._table = _STATIC_TABLE  # a copy of the decoder's, by index
+        self._saw_malformed = False  # such a field enters the table like any other
 
     def read(self, data: bytes) -> Iterator[Frame]:
         """Whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
@@ -94,16 +97,27 @@ class FrameReader:
         None if a name or a value is malformed (RFC 9113, 8.2). Raises Broken.
         """
         end = found.end() if (found := ALL_FROM_TABLE.match(block)) else 0
+        named = block[:end]
+        codes = map(sum, FROM_TABLE.findall(named)) if LONG_INDEX in named else named
         try:
-            fields = list(map(self._from_table, FROM_TABLE.findall(block, 0, end)))
-            if end < len(block):
-                if end and block[end] in TABLE_SIZE_UPDATES:
-                    raise Broken(ErrorCode.COMPRESSION_ERROR, "the size of the table changes after a field")
-                self._from_table.cache_clear()
-                fields += map(_checked, self._decoder.decode(block[end:], raw=True))
+            fields = [self._table[code - INDEXED] for code in codes]
+        except IndexError:
+            raise Broken(ErrorCode.COMPRESSION_ERROR, "a field that the table does not have") from None
+        if end < len(block):
+            if end and block[end] in TABLE_SIZE_UPDATES:
+                raise Broken(ErrorCode.COMPRESSION_ERROR, "the size of the table changes after a field")
+            fields += self._decode_by_library(block[end:])
+        return None if self._saw_malformed and MALFORMED in fields else fields
+
+    def _decode_by_library(self, block: bytes) -> Fields:
+        try:
+            fields = list(map(_checked, self._decoder.decode(block, raw=True)))
         except HPACKError as error:
             raise Broken(ErrorCode.COMPRESSION_ERROR, str(error)) from None
-        return None if MALFORMED in fields else fields
+        self._saw_malformed |= MALFORMED in fields
+        dynamic = self._decoder.header_table.dynamic_entries
+        self._table = (*_STATIC_TABLE, *(map(_checked, dynamic) if self._saw_malformed else dynamic))
+        return fields
 
     def _take_preface(self, data: bytes) -> int:
         if not PREFACE.startswith(data[: len(PREFACE)]):
@@ -132,11 +146,6 @@ class FrameReader:
             return None
         self._block = None
         return HEADERS, first_flags, first_number, bytes(block)
-
-
-def _field_at(table: HeaderTable, encoded_index: bytes) -> tuple[bytes, bytes]:
-    """A malformed field enters the table like any other."""
-    return _checked(table.get_by_index(sum(encoded_index) - INDEXED))
 
 
 def _checked(field: tuple[bytes, bytes]) -> tuple[bytes, bytes]:

@@ -51,17 +51,17 @@ class InternalCall:
 
 def answer_bytes(request: Request) -> int:
     """Estimate the length of an answer. The sum limits how much one connection may ask for at a time."""
-    match request:
-        case Write(raw=raw):
-            return ANSWER_BYTES + len(raw) // WRITE_SHRINKS
-        case Read(query=ListAccounts(limit=limit)):
+    if isinstance(request, Write):
+        return ANSWER_BYTES + len(request.raw) // WRITE_SHRINKS
+    if not isinstance(request, Read):
+        return ANSWER_BYTES + PART_BYTES_MAX if isinstance(request, ReadSnapshot) else ANSWER_BYTES
+    match request.query:
+        case ListAccounts(limit=limit):
             return ANSWER_BYTES + limit * RECORD_BYTES_MAX
-        case Read(query=ListTransfers(limit=limit)):
+        case ListTransfers(limit=limit):
             return ANSWER_BYTES + limit * TRANSFER_BYTES
-        case Read(query=ListChanges(limit=limit), wait_ms=wait_ms):
+        case ListChanges(limit=limit):
             # One that waits mostly gets a single change, much later. It must not keep the connection from taking other calls meanwhile.
-            return 1 if wait_ms else ANSWER_BYTES + limit * TRANSFER_BYTES
-        case ReadSnapshot():
-            return ANSWER_BYTES + PART_BYTES_MAX
+            return 1 if request.wait_ms else ANSWER_BYTES + limit * TRANSFER_BYTES
         case _:
             return ANSWER_BYTES

@@ -34,7 +34,8 @@ class SpareAppends:
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
         """Send messages, except appends that can wait. These leave before any other message to their member."""
-        was_holding, due = bool(self._held), list[PeerMessage]()
+        was_holding = bool(self._held)
+        due: list[PeerMessage] = []
         for message in messages:
             if isinstance(message, AppendRequest):
                 self._take_append(message, due)

@@ -5,10 +5,12 @@ leave room to count on, entries follow each other without a gap and with terms t
 is decided in `core/raft`.
 
 Entry bodies are the bulk of all traffic, so an AppendRequest is put together by hand, and its bodies are copied once. For one of 64 KiB
-that takes 10 us, and 30 us by the generated class; for a single transfer 4.0 us and 4.4 us.
+that takes 10 us, and 30 us by the generated class; for a single transfer 4.0 us and 4.4 us. So are messages that have only numbers: a node that has
+just woken pays for the amount of code that it runs through (frequent_calls.py).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -62,7 +64,11 @@ def encode_message(message: PeerMessage) -> bytes:
     if kind is None:
         assert isinstance(message, SnapshotRequest), f"{message} is not a message of a node"
         return _encode_snapshot_request(message)
-    fields = dict(zip(kind.fields, kind.values_of(message)))  # noqa: B905 (both come from `kind.fields`)
+    if kind.tags is not None:
+        values = kind.values_of(message)
+        content = varint_fields(*compress(zip(kind.tags, values), values))  # noqa: B905 (both come from `kind.fields`)
+        return bytes(varint_fields((_TERM, message.term), (kind.tag, len(content))) + content)
+    fields = dict(zip(kind.fields, kind.values_of(message), strict=True))
     return pb.Message(term=message.term, **{kind.name: fields}).SerializeToString()
 
 
@@ -165,7 +171,7 @@ def _check_digest(notice: DigestNotice) -> None:
 class _Kind:
     """One kind of message. Its fields have the same names in the core and in the schema."""
 
-    __slots__ = ("check", "counters_of", "fields", "message_class", "name", "values_of")
+    __slots__ = ("check", "counters_of", "fields", "message_class", "name", "tag", "tags", "values_of")
 
     def __init__(
         self, name: str, message_class: type[Any], *counters: str, check: Callable[[Any], None] | None = None
@@ -178,6 +184,12 @@ class _Kind:
         self.fields = fields
         self.values_of = _getter(fields)
         self.counters_of = _getter(counters)
+        place = pb.Message.DESCRIPTOR.fields_by_name[name]
+        assert place.message_type is not None, f"{name} is no message"
+        described = [place.message_type.fields_by_name[field] for field in fields]
+        has_bytes = any(field.type == field.TYPE_BYTES for field in described)
+        self.tag = bytes_tag(place.number)
+        self.tags = None if has_bytes else [varint_tag(field.number) for field in described]
 
 
 def _getter(names: Sequence[str]) -> Callable[[object], tuple[Any, ...]]:

@@ -54,6 +54,7 @@ from bankd.types import (
     Term,
     TransferStatus,
     TxId,
+    frozen,
 )
 from bankd.wire import commands
 from bankd.wire.entries import parse_wrapped, wrap_command
@@ -85,7 +86,7 @@ class Write(NamedTuple):  # one per call on the hot path, hence a plain tuple
     raw: bytes
 
 
-@attrs.frozen
+@frozen
 class Read:
     query: Query
     mode: ReadMode

@@ -11,7 +11,7 @@ from typing import Any, Final, cast
 
 import attrs
 
-from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId
+from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId, frozen
 
 
 @attrs.frozen
@@ -24,7 +24,7 @@ class CreateAccount:
 TransferFields = tuple[TxId, AccountId, AccountId, int, str, str, str]  # one row of SubmitTransfers
 
 
-@attrs.frozen
+@frozen
 class SubmitTransfers:
     """A batch of transfers. They take effect in order, and a refused one does not stop the others.
 
@@ -132,7 +132,7 @@ class RowDetail:
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
 
 
-@attrs.frozen
+@frozen
 class TransfersDone:
     """The answer to `SubmitTransfers`: one byte for each row, a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED.
 

@@ -211,8 +211,8 @@ class Ledger:
     def read(self, query: Query) -> Answer | Wanted:
         """Answer from the current state, or return what is needed from history files: `supply` the rows and read again, or call `filed_page`."""
         match query:
-            case GetBalance(account):
-                balance = self._accounts.balance(account)
+            case GetBalance():
+                balance = self._accounts.balance(query.account)
                 return NotFound() if balance is None else BalanceFound(balance)
             case GetTransfer(tx_id):
                 filed = self.filed if self._transfers.index.find(tx_id) is None else None

@@ -6,10 +6,10 @@ The replica decides how fresh the state must be, and when a query may run.
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
-from bankd.types import AccountId, LogIndex, TxId
+from bankd.types import AccountId, LogIndex, TxId, frozen
 
 
-@attrs.frozen
+@frozen
 class GetBalance:
     account: AccountId
 
@@ -77,7 +77,7 @@ class ListChanges:
 Query = GetBalance | GetTransfer | GetAccount | ListAccounts | ListTransfers | ListChanges
 
 
-@attrs.frozen
+@frozen
 class BalanceFound:
     balance: int
 

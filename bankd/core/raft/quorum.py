@@ -63,4 +63,4 @@ def _majority_index(voters: frozenset[NodeId], reached: Mapping[NodeId, int]) ->
 
 
 def _has_majority(voters: frozenset[NodeId], nodes: Collection[NodeId]) -> bool:
-    return bool(voters) and sum(voter in nodes for voter in voters) >= majority(len(voters))
+    return len(voters.intersection(nodes)) >= majority(len(voters))

@@ -32,32 +32,30 @@ from collections import deque
 from collections.abc import Set
 from typing import Final
 
-import attrs
-
 from bankd.core.raft.messages import HeartbeatResponse, ReadIndexRequest, ReadIndexResponse
 from bankd.core.raft.quorum import has_quorum, quorum_index
 from bankd.core.raft.ready import ReadRefused, ReadState, Role
 from bankd.core.raft.replication import Replication
 from bankd.core.raft.state import State
-from bankd.types import LogIndex, NodeId
+from bankd.types import LogIndex, NodeId, frozen
 
 READ_NUMBER_START_BOUND: Final = 1 << 62  # leaves enough numbers to count up within a u64
 
 
-@attrs.frozen
+@frozen
 class ReadRequest:
     origin: NodeId
     read_id: int
 
 
-@attrs.frozen
+@frozen
 class HeartbeatRound:
     number: int
     index: LogIndex
     reads: list[ReadRequest]
 
 
-@attrs.frozen
+@frozen
 class ForwardedRead:
     read_id: int
     forwarded_tick: int

@@ -190,9 +190,10 @@ class Replica:
         """Handle one event at monotonic time `now_ns`. `ready` returns what follows from it."""
         self._now_ns = now_ns
         match event:
-            case Calls(calls=calls):
-                self._take_all(calls)
-            case Received(message=message):
+            case Calls():
+                self._take_all(event.calls)
+            case Received():
+                message = event.message
                 if isinstance(message, DigestNotice):
                     self._comparison.receive(message)
                 else:

@@ -58,14 +58,14 @@ class FiledRead:
 Waiter = ReadCall | DigestCall | FiledRead
 
 
-@attrs.frozen
+@frozen
 class Round:
     read_id: int
     started_ns: int
     calls: list[ReadCall]
 
 
-@attrs.frozen(order=True)
+@frozen(order=True)
 class IndexWait:
     """Calls that wait until `index` is applied. `order` keeps calls for the same index in the order of arrival."""
 

@@ -60,9 +60,8 @@ class Snapshots:
         """Whether a state must be frozen, or a snapshot can start."""
         if self._applier.distance_left <= 0:
             return True
-        return self._can_begin and (
-            self._next is not None or self._newest_is_lost or (bool(self._calls) and self._is_asked_for)
-        )
+        is_wanted = self._next is not None or self._newest_is_lost or (bool(self._calls) and self._is_asked_for)
+        return is_wanted and self._can_begin
 
     @property
     def _can_begin(self) -> bool:
