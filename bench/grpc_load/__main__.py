@@ -1,7 +1,7 @@
 """Compare a node and a gateway with etcd, for callers that speak gRPC: `python -m bench.grpc_load`.
 
 Three durable nodes of each are up on this machine, and one gateway. Callers are connected to the node that leads, to the gateway, or to etcd's
-leader. In each round each of them does the same work, one right after the other.
+leader. In each round each of them does the same work, one right after the other. So does a bare handler, which answers each call at once.
 Two more tables show what gRPC alone costs in Python: servers that answer each call at once.
 """
 
@@ -32,6 +32,8 @@ from bench.table import markdown, number, with_spread
 MANY: Final = 64
 NODE: Final = "bank-cluster's leader"
 GATEWAY: Final = "its gateway"
+BARE: Final = "a bare handler"
+ETCD: Final = "etcd"
 
 Processes = Mapping[str, Sequence[int]]  # their ids, by what they are
 
@@ -47,10 +49,9 @@ class Work:
     def unit(self) -> str:
         return "ms" if self.callers == 1 else "/s"
 
-    @property
-    def goal(self) -> int:
-        """How many times as fast as etcd this project aims to be."""
-        return 1 if self.callers == 1 else 2
+    def goal(self, of_bare_handler: float) -> int:
+        """How many times as fast as etcd this project aims to be, where a bare handler is so many times as fast."""
+        return 2 if self.callers > 1 and of_bare_handler > 2 else 1
 
 
 WORKS: Final = (
@@ -108,15 +109,17 @@ class Figures:
         return markdown(["", *self._systems, *(f"{name}: times as fast as {last_name}" for name in names)], lines)
 
     def goals_table(self) -> str:
-        """How far the others are from the goals, which are relative to the last system."""
-        *names, last_name = self._systems
-        lines = []
+        """How far node and gateway are from the goals."""
+        names, lines = (NODE, GATEWAY), []
         for work in self._works:
-            theirs = self._values[work, last_name]
-            shares = [median(_ratios(work, self._values[work, name], theirs)) / work.goal for name in names]
+            goal = work.goal(self._times_etcd(work, BARE))
+            shares = [self._times_etcd(work, name) / goal for name in names]
             met = " and ".join(name for name, share in zip(names, shares, strict=True) if share >= 1) or "neither"
-            lines.append([work.name, f"{work.goal} x {last_name}", *map(number, shares), met])
+            lines.append([work.name, f"{goal} x {ETCD}", *map(number, shares), met])
         return markdown(["", "goal, in speed", *(f"{name}: reached / goal" for name in names), "met by"], lines)
+
+    def _times_etcd(self, work: Work, name: str) -> float:
+        return median(_ratios(work, self._values[work, name], self._values[work, ETCD]))
 
     def cpu_table(self) -> str:
         lines = [[work.name, *(self._cpu(work, name) for name in self._systems)] for work in self._works]
@@ -183,12 +186,12 @@ def main(argv: Sequence[str] | None = None) -> int:
         program = client.build(directory)
         peer = stack.enter_context(etcd.running(directory / "etcd"))
         ours = stack.enter_context(our_systems(directory / "bank", program))
-        systems = {**ours, "etcd": System(peer.callers, peer.leader, {"nodes": peer.pids})}
+        servers = stack.enter_context(bare_servers(program))
+        systems = {**ours, BARE: servers[bare.OURS], ETCD: System(peer.callers, peer.leader, {"nodes": peer.pids})}
         figures = Figures(systems)
         figures.measure(options.rounds, options.seconds)
-        with bare_servers(program) as servers:
-            bare_figures = Figures(servers, WORKS[:3])
-            bare_figures.measure(options.rounds, options.seconds / 2)
+        bare_figures = Figures(servers, WORKS[:3])
+        bare_figures.measure(options.rounds, options.seconds / 2)
     tables = [figures.speed_table(), figures.goals_table(), figures.cpu_table()]
     tables += [bare_figures.speed_table(), bare_figures.cpu_table()]
     page.publish(options.page, "python -m bench.grpc_load", "\n\n".join(tables))

@@ -20,19 +20,23 @@ from bankd.pb import bank_pb2
 
 SERVICE: Final = "bank.v1.BankService"
 METHOD: Final = "Transfer"
+READ_METHOD: Final = "GetBalance"  # only our own server has it
 ANSWER: Final = bank_pb2.TransferResponse(
     status=bank_pb2.COMMITTED_OK, message="Transfer committed"
 ).SerializeToString()
+BALANCE: Final = bank_pb2.GetBalanceResponse(balance=1, index=1).SerializeToString()
+OURS: Final = "bankd/grpc_server"
 THREADS: Final = 64
 OPTIONS: Final = (("grpc.so_reuseport", 1),)
 
 
 async def ours(port: int) -> None:
     refused = Status(Code.RESOURCE_EXHAUSTED, "too large")
-    method = Method(lambda call, _body: call.answer(ANSWER))
-    service = Service(
-        {f"/{SERVICE}/{METHOD}".encode(): method}, 2**20, lambda _size: refused, refused, refused, refused
-    )
+    methods = {
+        f"/{SERVICE}/{METHOD}".encode(): Method(lambda call, _body: call.answer(ANSWER)),
+        f"/{SERVICE}/{READ_METHOD}".encode(): Method(lambda call, _body: call.answer(BALANCE)),
+    }
+    service = Service(methods, 2**20, lambda _size: refused, refused, refused, refused)
     server = GrpcServer(service, connections_max=1000)
     server.listen(f"127.0.0.1:{port}", "PORT")
     _say_listening()
@@ -77,7 +81,7 @@ class Kind:
 
 
 KINDS: Final[Mapping[str, Kind]] = {
-    "bankd/grpc_server": Kind(lambda port: trio.run(ours, port)),
+    OURS: Kind(lambda port: trio.run(ours, port)),
     "grpcio with threads": Kind(grpc_threads),
     "grpcio with asyncio, two processes": Kind(lambda port: asyncio.run(grpc_aio(port)), processes=2),
     "grpcio with asyncio": Kind(lambda port: asyncio.run(grpc_aio(port))),
