@@ -1,11 +1,13 @@
 """`python -m bench.long_history` sends ten million transfers to a cluster; with `--generated` it restores a hundred million that a script has made.
 
-Then this cluster and a new one get the same work in turn, some seconds at a time, so that a machine that changes its speed does so for both. Each
-kind of work adds whole history files, with their snapshots and the merges of the id index that are due.
+Then this cluster and a new one get the same work in turn, about a second at a time, so that a machine that changes its speed does so for both.
+Meanwhile the other one is suspended: otherwise the files that it still writes would slow down the one that is measured. Each kind of work adds whole
+history files, with their snapshots and the merges of the id index that are due.
 """
 
 import argparse
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -28,8 +30,9 @@ from bench.table import markdown, number
 from tests.compatibility.program import unpack
 
 MILLION: Final = 1_000_000
-BATCH_TURNS: Final = [FILE_ROWS // 2] * 16  # the transfers of each, for each kind of ids
-SINGLE_TURNS: Final = [FILE_ROWS // 4] * 12
+BATCH_TURNS: Final = [FILE_ROWS // 8] * 64  # the transfers of each, for each kind of ids
+SINGLE_TURNS: Final = [FILE_ROWS // 32] * 96
+WAKE_S: Final = 0.02  # for nodes that were suspended
 
 Rows = list[list[str]]
 Prepare = Callable[[LocalCluster], None]
@@ -123,9 +126,16 @@ async def _in_turn(
 ) -> list[workloads.Rate]:
     """Return for each bank what all its turns did together. Each goes first equally often."""
     turns: dict[Bank, list[workloads.Rate]] = {bank: [] for bank in banks}
-    for turn, rows in enumerate(rows_of_turns):
-        for bank in banks[:: -1 if turn % 2 else 1]:
-            turns[bank].append(await load(bank, rows))
+    try:
+        for turn, rows in enumerate(rows_of_turns):
+            for bank in banks[:: -1 if turn % 2 else 1]:
+                for other in banks:
+                    other.send(signal.SIGCONT if other is bank else signal.SIGSTOP)
+                await trio.sleep(WAKE_S)
+                turns[bank].append(await load(bank, rows))
+    finally:
+        for bank in banks:
+            bank.send(signal.SIGCONT)
     print(*[[round(rate.per_second) for rate in rates] for rates in turns.values()], file=sys.stderr)
     return [
         workloads.Rate(

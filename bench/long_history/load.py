@@ -1,5 +1,6 @@
 """Load one cluster, and see how long its nodes take to come back."""
 
+import signal
 import time
 import uuid
 from collections.abc import Awaitable, Callable
@@ -39,6 +40,10 @@ class Bank:
             running = [node.pid for node in self.cluster.nodes.values() if node.running]
             self.memory_max = max([self.memory_max, *map(anonymous_bytes, running)])
             await trio.sleep(MEMORY_EVERY_S)
+
+    def send(self, number: signal.Signals) -> None:
+        for node in self.cluster.nodes.values():
+            node.send(number)
 
     async def status(self) -> NodeStatus:
         """The leader's."""
