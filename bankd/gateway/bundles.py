@@ -3,8 +3,8 @@
 - Transfers become the rows of a batch. The ledger decides rows one after the other, as it does calls.
 - Linearizable balances share one such read. It begins after all of them have arrived, so when it is answered the ledger is fresh enough for all.
 
-Whatever is unusual is left to the call on its own: a transfer with unknown fields, another read mode, and whatever gets a refusal. So no
-caller can tell whether its call was in a bundle.
+A call gets the answer that it would get alone. Where the bundle cannot give that, the call goes alone: a transfer with unknown fields, another
+read mode, an account that is not found, and all calls of a bundle that is refused for good.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,35 +16,40 @@ from typing import Final
 import attrs
 from google.protobuf.message import DecodeError
 
+from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
 from bankd.core.ledger.queries import BalanceFound, GetBalance
 from bankd.core.replica.core import Replica
+from bankd.errors import Refusal
 from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, GetBalanceResponse, TransferRequest
-from bankd.types import OPENING_ACCOUNT, AccountId, TransferStatus
+from bankd.types import OPENING_ACCOUNT, AccountId, TransferStatus, TxId
 from bankd.wire.client_codec import decode_submit_transfers
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.frequent_calls import encode_latest_balance
 from bankd.wire.methods import Method
-from bankd.wire.refusal_codec import decode_refusal
-from bankd.wire.responses import TRANSFER_MESSAGES, encode_transfer_outcome
+from bankd.wire.requests import Write
+from bankd.wire.responses import encode_response
 
 BUNDLED: Final = frozenset({Method.TRANSFER, Method.GET_BALANCE})
 BUNDLED_BYTES_MAX: Final = 1024  # of one call's request: the longest ids and texts fit in
 BUNDLE_CALLS_MAX: Final = 256  # they take a few milliseconds
+BALANCES_WAITING_MAX: Final = (
+    512  # in all bundles: one turn may answer them all, while other reads are answered in slices
+)
 
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", "memo", "reference", "reverses")
 _ANY_BALANCE: Final = encode_latest_balance(OPENING_ACCOUNT)  # every bank has this account
 
-Parts = list[bytes | None]  # an answer for each call. None: it must ask alone
+Part = bytes | Refusal | None  # the answer to one call. None: it has had no effect, and must ask alone
 
 
 @attrs.frozen
 class Bundle:
-    """`has` says for each call whether it is in the bundle. `split` makes their responses of the node's, and raises ProtocolError."""
+    """`has` says for each call whether it is in the bundle. `split` makes their answers of the node's response, and raises ProtocolError."""
 
     has: Sequence[bool]
     method: Method
     body: bytes
-    split: Callable[[bytes], Parts]
+    split: Callable[[bytes], list[Part]]
 
 
 def make_bundle(method: Method, bodies: Sequence[bytes], replica: Replica) -> Bundle | None:
@@ -55,10 +60,9 @@ def make_bundle(method: Method, bodies: Sequence[bytes], replica: Replica) -> Bu
         return None
 
 
-def split_refusal(body: bytes, calls: int) -> Parts:
-    """A refusal that would be the same at every try may be about one call alone."""
-    refusal = decode_refusal(body)
-    return [body if refusal.retryable or refusal.reason == "OUTCOME_UNKNOWN" else None] * calls
+def split_refusal(refusal: Refusal, calls: int) -> list[Part]:
+    """Pass a refusal to every call if they are tried again after it. Any other may concern only one of them."""
+    return [refusal if refusal.retryable or refusal.reason == "OUTCOME_UNKNOWN" else None] * calls
 
 
 def _of_transfers(bodies: Sequence[bytes]) -> Bundle | None:
@@ -67,8 +71,9 @@ def _of_transfers(bodies: Sequence[bytes]) -> Bundle | None:
     rows = list(map(_ROW, compress(requests, has)))
     if not rows:
         return None
-    batch = submit_transfers_request(*[column if any(column) else () for column in zip(*rows, strict=True)])
-    return Bundle(has, Method.SUBMIT_TRANSFERS, batch.SerializeToString(), partial(_outcomes, len(rows)))
+    columns = list(zip(*rows, strict=True))
+    batch = submit_transfers_request(*[column if any(column) else () for column in columns])
+    return Bundle(has, Method.SUBMIT_TRANSFERS, batch.SerializeToString(), partial(_outcomes, columns[0]))
 
 
 def _is_all_known(request: TransferRequest) -> bool:
@@ -77,14 +82,24 @@ def _is_all_known(request: TransferRequest) -> bool:
     return request.ByteSize() == size
 
 
-def _outcomes(rows: int, body: bytes) -> Parts:
-    done = decode_submit_transfers(body, rows)
-    parts: Parts = [encode_transfer_outcome(done, TransferStatus.COMMITTED_OK, None)] * rows
+def _outcomes(tx_ids: Sequence[TxId], body: bytes) -> list[Part]:
+    done = decode_submit_transfers(body, len(tx_ids))
+    paid = None  # the usual answer is the same for all rows
+    parts: list[Part] = []
     for row, outcome in enumerate(done.outcomes):
-        if outcome != TransferStatus.COMMITTED_OK or row in done.details:
-            is_recorded = outcome in TRANSFER_MESSAGES
-            parts[row] = encode_transfer_outcome(done, outcome, done.details.get(row)) if is_recorded else None
+        if outcome == TransferStatus.COMMITTED_OK and row not in done.details:
+            parts.append(paid := paid or _answer_to(row, tx_ids[row], done))
+        else:
+            parts.append(_answer_to(row, tx_ids[row], done))
     return parts
+
+
+def _answer_to(row: int, tx_id: TxId, done: TransfersDone) -> bytes | Refusal:
+    """As if the row had been a call. Of that, a refusal names only the id."""
+    request = Write(Method.TRANSFER, SubmitTransfers((tx_id,), (), (), ()), b"")
+    details = {0: done.details[row]} if row in done.details else {}
+    alone = TransfersDone(done.index, done.time_ns, done.outcomes[row : row + 1], details)
+    return encode_response(Method.TRANSFER, request, alone)
 
 
 def _of_balances(bodies: Sequence[bytes], replica: Replica) -> Bundle | None:
@@ -94,7 +109,7 @@ def _of_balances(bodies: Sequence[bytes], replica: Replica) -> Bundle | None:
     return Bundle(has, Method.GET_BALANCE, _ANY_BALANCE, partial(_balances, replica, accounts)) if accounts else None
 
 
-def _balances(replica: Replica, accounts: Sequence[AccountId], _body: bytes) -> Parts:
+def _balances(replica: Replica, accounts: Sequence[AccountId], _body: bytes) -> list[Part]:
     """Called in the turn that answers the shared read, so from the same state."""
     ledger = replica.ledger
     return [

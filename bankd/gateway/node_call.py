@@ -45,6 +45,7 @@ class Call:
     retry_s: float = inf
     is_on_node: bool = False
     in_doubt: bool = False
+    is_counted: bool = False  # its next try, for the rate of its caller
     group: Group | None = None  # of a write that is on the node
     refusal: Refusal | None = None  # of the last try
 

@@ -29,19 +29,18 @@ from bankd.client.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Refusal
-from bankd.gateway.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX
+from bankd.gateway.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
 from bankd.gateway.errors import TOKEN_NEEDED
 from bankd.gateway.node_call import Call, ErrorFor, Group, late_error
 from bankd.gateway.node_connection import CallerConnection, NodeAnswer
 from bankd.gateway.service import Answer, Forget, nothing, our_fault
 from bankd.node.fair_queue import SLICE_S
+from bankd.node.forwarding import CallCount
 from bankd.node.health import STARTING, Health
 from bankd.node.node import Node
 from bankd.node.sender import AutoResetEvent
 from bankd.tracing.setup import is_on
-from bankd.wire.frames import FrameKind
 from bankd.wire.methods import WRITES, Method
-from bankd.wire.refusal_codec import decode_refusal
 
 GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
 GROUP_WRITES_MAX: Final = 256  # of those that waited for it
@@ -75,6 +74,7 @@ class NodeCalls:
         self._groups = 0  # that wait for answers
         self._held: OrderedDict[Call, None] = OrderedDict()  # writes for the group after the next answers
         self._unbundled: defaultdict[CallerConnection, list[Call]] = defaultdict(list)  # since the last flush
+        self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
         self._is_answering = False
         self._closed = False
@@ -232,25 +232,17 @@ class NodeCalls:
         except Exception:  # it shall end only the call that causes it
             our_fault()
             for call in calls:
-                self._try_alone(call, in_doubt=True)
+                self._refused(call, refusals.outcome_unknown(None), trio.current_time())
             return
         for call in alone:
             self._attempt(_send_on, call, caller)
-
-    def _try_alone(self, call: Call, *, in_doubt: bool) -> None:
-        """Its bundle has brought it no answer. `in_doubt`: that may have taken effect."""
-        self._leave_group(call)
-        call.is_on_node = False
-        call.in_doubt |= in_doubt and call.method in WRITES
-        call.retry_s = trio.current_time()
-        self._due_by(call.retry_s)
 
     def follow_node(self) -> None:
         """Notice that the node has restarted within its process. It loses its calls, as over a connection that breaks. Also called while there
         are none, because the old node's memory is free only after that."""
         node = self._health.node
         if node is not self._node:
-            self._node, self._callers = node, {}
+            self._node, self._callers, self._bundled_balances = node, {}, CallCount()
             self._unbundled.clear()
             for call in list(self._calls.values()):
                 if call.is_on_node:
@@ -267,7 +259,8 @@ class NodeCalls:
             return None
         if len(self._callers) >= CALLERS_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.sender.busy}
-        caller = self._callers[token, host, writes] = CallerConnection(node, name or host, rights, self._take)
+        caller = CallerConnection(node, name or host, rights, self._take, self._bundled_balances)
+        self._callers[token, host, writes] = caller
         return caller
 
     def _take(self, answers: Iterable[NodeAnswer]) -> None:
@@ -279,23 +272,24 @@ class NodeCalls:
             self._is_answering = False
 
     def _take_answers(self, answers: Iterable[NodeAnswer]) -> None:
-        for kind, number, body in answers:
+        for number, part in answers:
             call = self._calls.get(number)
-            if call is None:  # its caller waits no more, or it was sent again
-                continue
-            if body is None:
-                self._try_alone(call, in_doubt=kind is FrameKind.RESPONSE)
-            else:
-                self._attempt(self._take_response if kind is FrameKind.RESPONSE else self._take_refusal, call, body)
+            if call is not None:  # otherwise its caller waits no more, or it was sent again
+                self._attempt(self._take_answer, call, part)
 
-    def _take_response(self, call: Call, body: bytes) -> None:
-        self._lost_leader = self._lost_leader and call.method not in WRITES
-        answer = call.as_first_answer(body) if call.in_doubt else body
-        self._end(call)
-        call.answer(answer)
-
-    def _take_refusal(self, call: Call, body: bytes) -> None:
-        self._refused(call, decode_refusal(body), trio.current_time())
+    def _take_answer(self, call: Call, part: Part) -> None:
+        if isinstance(part, bytes):
+            self._lost_leader = self._lost_leader and call.method not in WRITES
+            answer = call.as_first_answer(part) if call.in_doubt else part
+            self._end(call)
+            call.answer(answer)
+        elif part is not None:
+            self._refused(call, part, trio.current_time())
+        else:  # its bundle had no answer for it
+            self._leave_group(call)
+            call.is_on_node = False
+            self._try(call, trio.current_time())
+            self._woken.set()
 
     def _refused(self, call: Call, refusal: Refusal, now_s: float) -> None:
         is_unknown = refusal.reason == "OUTCOME_UNKNOWN"

@@ -4,76 +4,98 @@ The node handles its calls as those of any connection, by the same rights and li
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import compress, repeat
+from itertools import compress
 
 import trio
 
+from bankd.core.replica import refusals
 from bankd.errors import ProtocolError
-from bankd.gateway.bundles import Bundle, Parts, make_bundle, split_refusal
+from bankd.gateway.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
 from bankd.gateway.node_call import Call
 from bankd.node.access import PresentRights
 from bankd.node.connection import DEADLINE_S_DEFAULT, Connection
+from bankd.node.forwarding import CallCount
 from bankd.node.node import Node
 from bankd.node.sender import FrameSender
 from bankd.node.transport import Transport
 from bankd.wire.frames import Frame, FrameDecoder, FrameKind
 from bankd.wire.methods import Method
+from bankd.wire.refusal_codec import decode_refusal
 
-NodeAnswer = tuple[FrameKind, int, bytes | None]  # with the number of its call, and its body. None: it must ask alone
+NodeAnswer = tuple[int, Part]  # with the number of its call
 Take = Callable[[Iterable[NodeAnswer]], None]
 
 
 class CallerConnection(Connection):
     """Calls never wait here: those beyond a limit are refused, and `NodeCalls` repeats them."""
 
-    def __init__(self, node: Node, name: str, rights: PresentRights | None, take: Take) -> None:
-        self._answers = _Answers(take, name)
+    def __init__(self, node: Node, name: str, rights: PresentRights | None, take: Take, balances: CallCount) -> None:
+        """`balances` counts those that wait in the bundles of all callers."""
+        self._answers = _Answers(take, name, balances)
         super().__init__(node, self._answers, FrameDecoder(), None, rights)
 
     def send(self, call: Call) -> None:
         if call.trace and self._spans is not None:
             self._spans.receive(Frame(FrameKind.TRACE, 0, 0, 0, call.number, call.trace))
-        self._request(call.method, call.number, call.body, call.deadline_s, calls=1)
+        is_counted, call.is_counted = call.is_counted, False
+        self._request(call.method, call.number, call.body, call.deadline_s, is_counted=is_counted)
 
     def send_bundle(self, calls: Sequence[Call]) -> Sequence[Call]:
-        """Send calls of one method as one request, with the earliest of their deadlines. Return those that must go alone."""
-        bundle = make_bundle(calls[0].method, [call.body for call in calls], self._node.replica)
+        """Send calls of one method as one request, which waits as long as the most patient of them. Return those that must go alone."""
+        method, now_s = calls[0].method, trio.current_time()
+        if method is Method.GET_BALANCE and self._answers.balances.waiting + len(calls) > BALANCES_WAITING_MAX:
+            return calls
+        for call in calls:
+            call.is_counted = self._node.rates.count(self.sender.caller, now_s) is None
+        allowed = [call for call in calls if call.is_counted]
+        bundle = make_bundle(method, [call.body for call in allowed], self._node.replica)
         if bundle is None:
             return calls
-        bundled = list(compress(calls, bundle.has))
-        numbers, deadline_s = [call.number for call in bundled], min([call.deadline_s for call in bundled])
-        self._answers.bundles[numbers[0]] = bundle, numbers
-        self._request(bundle.method, numbers[0], bundle.body, deadline_s, calls=len(numbers))
-        return [call for call, is_bundled in zip(calls, bundle.has, strict=True) if not is_bundled]
+        bundled = dict.fromkeys(compress(allowed, bundle.has))
+        numbers, deadline_s = [call.number for call in bundled], max([call.deadline_s for call in bundled])
+        self._answers.expect_bundle(bundle, numbers)
+        self._request(bundle.method, numbers[0], bundle.body, deadline_s, is_counted=True)
+        return [call for call in calls if call not in bundled]
 
-    def _request(self, method: Method, number: int, body: bytes, deadline_s: float, calls: int) -> None:
+    def _request(self, method: Method, number: int, body: bytes, deadline_s: float, *, is_counted: bool) -> None:
         received = self._received
         now_s = received.turns.now_s = trio.current_time()  # from which the node counts the deadline
         deadline_ms = int(min(max(deadline_s - now_s, 0.001), DEADLINE_S_DEFAULT) * 1000)
-        self._take_request(Frame(FrameKind.REQUEST, 0, method, deadline_ms, number, body), calls)
+        self._take_request(Frame(FrameKind.REQUEST, 0, method, deadline_ms, number, body), is_counted=is_counted)
         received.unsent[self.sender] = None
 
 
 class _Answers(FrameSender):
     """Passes the answers on as they are, without making frames of them."""
 
-    def __init__(self, take: Take, caller: str) -> None:
+    def __init__(self, take: Take, caller: str, balances: CallCount) -> None:
         super().__init__(_NoSocket(), bytes_max=0, caller=caller)
-        self.bundles: dict[int, tuple[Bundle, list[int]]] = {}  # with the numbers of their calls, by the first one
+        self.balances = balances
+        self._bundles: dict[int, tuple[Bundle, list[int]]] = {}  # with the numbers of their calls, by the first one
         self._take_answers = take
         self._answers: list[NodeAnswer] = []
 
+    def expect_bundle(self, bundle: Bundle, numbers: list[int]) -> None:
+        """The answer to the first of these calls will be for all of them."""
+        self._bundles[numbers[0]] = bundle, numbers
+        if bundle.method is Method.GET_BALANCE:
+            self.balances.waiting += len(numbers)
+
     def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
-        if call_id not in self.bundles:
-            self._answers.append((kind, call_id, body))
-            return
-        bundle, numbers = self.bundles.pop(call_id)
-        parts: Parts
+        bundle, numbers = self._bundles.pop(call_id, None) or (None, [call_id])
+        parts: Sequence[Part]
         try:
-            parts = bundle.split(body) if kind is FrameKind.RESPONSE else split_refusal(body, len(numbers))
-        except ProtocolError:  # of a leader whose answer is forwarded. The calls may have taken effect
-            kind, parts = FrameKind.RESPONSE, [None] * len(numbers)
-        self._answers += zip(repeat(kind), numbers, parts)
+            if bundle is None:
+                parts = [body if kind is FrameKind.RESPONSE else decode_refusal(body)]
+            elif kind is FrameKind.RESPONSE:
+                parts = bundle.split(body)
+            else:
+                parts = split_refusal(decode_refusal(body), len(numbers))
+        except ProtocolError:  # of a leader whose answer is forwarded
+            parts = [refusals.outcome_unknown(None)] * len(numbers)
+        if bundle is not None and bundle.method is Method.GET_BALANCE:
+            self.balances.waiting -= len(numbers)
+        self._answers += zip(numbers, parts, strict=True)
 
     def flush(self) -> None:
         if self._answers:

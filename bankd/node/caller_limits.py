@@ -63,13 +63,12 @@ class Rates:
         )
         self._due_s: dict[str, float] = {}  # by caller: when a call would come that was never too early
 
-    def count(self, caller: str, now_s: float, calls: int = 1) -> Refusal | None:
-        """Count calls that come together, or return why all of them are refused."""
+    def count(self, caller: str, now_s: float) -> Refusal | None:
+        """Count a call, or return why it is refused."""
         due_s = max(self._due_s.get(caller, -inf), now_s - BURST_S)
-        last_s = due_s + (calls - 1) * self._interval_s
-        if last_s > now_s:
+        if due_s > now_s:
             return self._refusal
-        self._due_s[caller] = last_s + self._interval_s
+        self._due_s[caller] = due_s + self._interval_s
         return None
 
     def forget_idle(self, now_s: float) -> None:

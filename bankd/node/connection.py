@@ -181,8 +181,8 @@ class Connection:
         sender = self.sender
         return sender.congested and not (sender.writes_stall and sender.congested_by_writes)
 
-    def _take_request(self, frame: Frame, calls: int = 1) -> None:
-        """`calls`: how many the caller has made for it."""
+    def _take_request(self, frame: Frame, *, is_counted: bool = False) -> None:
+        """`is_counted`: for the rate of its caller, already."""
         node = self._node
         request = None if self._rights is None else self._authorize(frame, self._rights())
         if self.peer is not None and self.peer not in node.book.addresses:
@@ -197,7 +197,8 @@ class Connection:
             self._refuse(frame, refusals.overloaded())
         elif (
             self.peer is None
-            and (refusal := node.rates.count(self.sender.caller, node.receiver.turns.now_s, calls)) is not None
+            and not is_counted
+            and (refusal := node.rates.count(self.sender.caller, node.receiver.turns.now_s)) is not None
         ):
             self._refuse(frame, refusal)
         elif frame.method in LEADER_ONLY and not node.replica.leads:

@@ -161,11 +161,6 @@ def _transfer(request: Request, done: TransfersDone) -> bytes | Refusal:
         return _id_conflict(request, detail.differs if detail else ())
     if outcome == ROW_MALFORMED:
         return _malformed()
-    return encode_transfer_outcome(done, outcome, detail)
-
-
-def encode_transfer_outcome(done: TransfersDone, outcome: int, detail: RowDetail | None) -> bytes:
-    """The TransferResponse for a row of `done` whose outcome is recorded."""
     return bank_pb2.TransferResponse(
         status=bank_pb2.TransferStatus.Name(outcome),
         message=TRANSFER_MESSAGES[outcome],

@@ -7,7 +7,7 @@ from bankd.auth.callers import Caller, hash_token, make_token
 from bankd.auth.callers import Callers as KnownCallers
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Refusal
-from bankd.gateway.bundles import BUNDLE_CALLS_MAX
+from bankd.gateway.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
 from bankd.node.caller_limits import Rates
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
@@ -121,14 +121,42 @@ async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world
 
 
 @in_world()
-async def test_each_call_of_a_bundle_counts_for_the_rate_of_its_caller(world):
+async def test_transfers_without_rights_are_refused_also_while_there_is_no_leader(world):  # K17
+    await world.start()
+    leader = await world.wait_leader()
+    follower, other = world.followers()
+    async with callers_of(world, follower) as callers:
+        callers.health.node.access._path = "tokens.toml"
+        callers.health.node.access._callers = KnownCallers({})
+        await world.crash(other)
+        await world.crash(leader)
+        await world.wait_until(lambda: callers.health.node.replica.raft.leader_id is None)
+        answers = await answers_to(world, begin_together(callers, Method.TRANSFER, [pay("t0"), pay("t1")], host="x"))
+        assert [refused.reason for refused in answers] == ["UNAUTHENTICATED"] * 2
+
+
+@pytest.mark.parametrize("first_amount", [1, 0])
+@in_world()
+async def test_each_call_of_a_bundle_counts_once_for_the_rate_of_its_caller(world, first_amount):
+    """An invalid one makes them all go alone."""
     await world.start()
     async with callers_of(world, await world.wait_leader()) as callers:
-        callers.health.node.rates = Rates(10)
-        bodies = [pay(f"t{number}") for number in range(50)]
-        answers = await answers_to(world, begin_together(callers, Method.TRANSFER, bodies, timeout_s=0.5))
-        assert 8 <= sum(isinstance(answer, bytes) for answer in answers) <= 16  # a burst, and half a second
-        assert {answer.reason for answer in answers if isinstance(answer, Refusal)} == {"RATE_LIMITED"}
+        callers.health.node.rates = Rates(8)  # a quiet caller may make nine at once
+        bodies = [pay("first", first_amount), *(pay(f"t{number}") for number in range(20))]
+        _, *answers = await answers_to(world, begin_together(callers, Method.TRANSFER, bodies, timeout_s=0.04))
+        assert [getattr(answer, "reason", "ok") for answer in answers] == ["ok"] * 8 + ["RATE_LIMITED"] * 12
+
+
+@in_world()
+async def test_id_conflict_in_a_bundle_needs_no_second_commit(world):  # K3
+    """If that failed, the caller would ask for the status of the id, and take another transfer's for its own."""
+    await world.start()
+    async with callers_of(world, await world.wait_leader()) as callers:
+        await callers.ask(Method.TRANSFER, pay("taken"))
+        raft = callers.health.node.replica.raft
+        before = raft.last_index
+        _, conflict = await answers_to(world, begin_together(callers, Method.TRANSFER, [pay("t"), pay("taken", 50)]))
+        assert (conflict.reason, raft.last_index) == ("ID_CONFLICT", before + 1)
 
 
 @in_world()
@@ -154,19 +182,20 @@ async def test_bundle_under_way_when_the_leader_ends_succeeds_once_and_is_no_rep
 async def test_call_of_a_bundle_ends_at_its_own_time_and_the_others_go_on(world):  # K11
     await world.start()
     async with callers_of(world, await world.wait_leader()) as callers:
+        await callers.ask(Method.TRANSFER, pay("old", 100))
         for follower in world.followers():
             world.hosts[follower].committer.hang()
         hasty, cancelled = [], []
-        callers.calls.begin(Method.TRANSFER, pay("hasty"), 0.3, hasty.append)
-        callers.calls.begin(Method.TRANSFER, pay("cancelled"), 60.0, cancelled.append)()
-        patient = begin_together(callers, Method.TRANSFER, [pay("patient", 10)])
+        callers.calls.begin(Method.TRANSFER, pay("hasty", 1, "b", "a"), 0.05, hasty.append)
+        callers.calls.begin(Method.TRANSFER, pay("cancelled", 5, "b", "a"), 60.0, cancelled.append)()
+        patient = begin_together(callers, Method.TRANSFER, [pay("old", 100)])
         await trio.sleep(0.5)
         assert [(one.reason, one.metadata) for one in hasty] == [("OUTCOME_UNKNOWN", {"client_tx_id": "hasty"})]
         for follower in world.followers():
             world.hosts[follower].committer.release()
         [paid] = map(outcome, await answers_to(world, patient))
-        assert (paid.status, paid.repeated, cancelled) == (bank_pb2.COMMITTED_OK, False, [])
-        assert await balance_of(callers, "b") == 11
+        assert (paid.status, paid.repeated, cancelled) == (bank_pb2.COMMITTED_OK, True, [])
+        assert await balance_of(callers, "b") == 99
 
 
 @pytest.mark.parametrize("at_leader", [True, False])
@@ -184,13 +213,15 @@ async def test_balances_get_the_same_answers_together_as_alone(world, at_leader)
 
 
 @in_world()
-async def test_many_balances_are_few_requests(world):
+async def test_many_balances_are_few_requests_up_to_what_one_turn_may_answer(world):
     await world.start()
     async with callers_of(world, await world.wait_leader()) as callers:
-        bodies = [codec.encode_get_balance("a", LINEARIZABLE)] * (BUNDLE_CALLS_MAX + 2)
-        answers = await answers_to(world, begin_together(callers, Method.GET_BALANCE, bodies))
-        assert {codec.decode_get_balance(answer)[0] for answer in answers} == {100}
-        assert callers.health.node.counters.answered[Method.GET_BALANCE] == 2
+        bodies = [codec.encode_get_balance("a", LINEARIZABLE)] * (BALANCES_WAITING_MAX + 10)
+        for times in (1, 2):
+            answers = await answers_to(world, begin_together(callers, Method.GET_BALANCE, bodies))
+            assert {codec.decode_get_balance(answer)[0] for answer in answers} == {100}
+            requests = callers.health.node.counters.answered[Method.GET_BALANCE]
+            assert requests == times * (BALANCES_WAITING_MAX // BUNDLE_CALLS_MAX + 10)
 
 
 @in_world()
