@@ -8,7 +8,7 @@ import grpc
 
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
-from bankd.grpc_server.frames import PREFACE, SETTINGS, encode_frame
+from bankd.grpc_server.frames import GOAWAY, PREFACE, SETTINGS, encode_frame
 from bankd.pb import bank_pb2
 from tests.gateway.calls import Bank
 from tests.gateway.test_health import NOT_SERVING, SERVING, watch
@@ -39,6 +39,20 @@ def test_node_serves_grpc_and_tells_its_clients_before_it_stops(tmp_path):
             assert list(states) == [NOT_SERVING]
             assert list(changes) == []
             assert node.wait() == Exit.OK
+
+
+def test_node_and_gateway_ask_a_client_to_connect_again_when_its_connection_is_old(tmp_path):
+    with LocalCluster(tmp_path, nodes=1, grpc=True, settings={"gateway": 'max_connection_age = "1s"'}) as cluster:
+        cluster.start()
+        cluster.start_gateway()
+        for address in (*cluster.grpc_addresses.values(), cluster.gateway_address):
+            client, (host, port) = Client(), address.split(":")
+            with socket.create_connection((host, int(port)), timeout=20) as connected:
+                connected.sendall(PREFACE + encode_frame(SETTINGS, 0, 0))
+                while not any(kind == GOAWAY for kind, _ in client.frames):
+                    received = connected.recv(10_000)
+                    assert received, f"{address} closed the connection without a word"
+                    client.receive(received)
 
 
 def test_open_calls_take_a_small_part_of_the_memory_of_a_node(tmp_path):

@@ -59,6 +59,25 @@ test('a transfer whose answers are lost is sent again with the same id', async (
   assert.equal(transfer.time.toISOString(), '2023-11-14T22:13:20.000Z');
 });
 
+test('the longest pause between two tries doubles, and no try begins after the time limit', async (t) => {
+  t.mock.method(Math, 'random', () => 0.999);
+  const arrivals: number[] = [];
+  gateway.onCall = () => arrivals.push(performance.now());
+  gateway.script.push(...Array<Step>(100).fill({ refuse: 'UNAVAILABLE', retryAfterS: 0 }));
+  await failure(bank.transfer(BILL, { timeoutMs: 3000 }), BankError);
+  for (const [at, pauseMs] of [20, 40, 80, 160, 250].entries()) {
+    assert.ok(arrivals[at + 1]! - arrivals[at]! > pauseMs - 5, `pause ${at} of ${arrivals}`);
+  }
+  assert.ok(arrivals.length <= 5 + 3000 / 250, `${arrivals.length} tries`);
+});
+
+test('each pause is drawn, and may be short', async (t) => {
+  t.mock.method(Math, 'random', () => 0);
+  gateway.script.push(...Array<Step>(100).fill({ refuse: 'UNAVAILABLE', retryAfterS: 0 }));
+  await bank.transfer(BILL, { timeoutMs: 20_000 }); // the longest pauses would take 24 s
+  assert.equal(gateway.calls, 101);
+});
+
 // What happens to the tries of one call, and what it may say in the end.
 const ENDS: [string, Step[], new (...args: never[]) => BankError][] = [
   ['refused until the end', [{ refuse: 'UNAVAILABLE', retryAfterS: LATER }], UnavailableError],
