@@ -3,6 +3,9 @@
 Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a start; one call waits for
 another. `tidy` replaces segments that are there already. So a merge that takes a minute delays no snapshot.
 
+A long merge would take a third of the node's speed while it lasts. So it is spread: each new history file, and each further `tidy`, does a
+share of it. Short merges go on meanwhile, and other long ones wait.
+
 A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it replaces are deleted later. So
 after a crash there may be too many, and a start takes the longest ones that fit its files.
 
@@ -13,35 +16,37 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import groupby, takewhile
-from typing import Final
+from typing import Final, NamedTuple
 
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.state_blocks import ROWS_MAX
-from bankd.errors import DiskFailed, DiskFull
+from bankd.errors import DiskFull
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.jobs import Work, blocking
+from bankd.snapshot.segment_drafts import SegmentDraft
 from bankd.storage.history_format import HistoryBlock
 from bankd.storage.history_store import ID_BYTES, HistoryStore
 from bankd.storage.id_index import IdIndex, filter_bits, merges
-from bankd.storage.id_segment import (
-    BytesFile,
-    Contents,
-    Segment,
-    SegmentUnusable,
-    Source,
-    encode_segment,
-    names_from,
-    parts_of,
-)
+from bankd.storage.id_segment import BytesFile, Contents, Segment, SegmentUnusable, encode_segment, names_from
 from bankd.storage.id_table import TableBuilder
 from bankd.storage.snapshot_format import damaged
 from bankd.types import Report, no_report
 
 BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte
 HASHED_BLOCKS_STEP: Final = 8  # some 5 ms
+LONG_MERGE_FILES_MIN: Final = 32  # a merge of so many takes more than a second
+# Merged for each new file. Keeping up takes less than half of that. With fewer, filters that the merge replaces would take memory for longer.
+SHARE_FILES: Final = 6
 
 _ADDING: Final = "indexing"  # temporary names
 _TIDYING: Final = "merging"
+_MERGING_LONG: Final = "merging-long"
+
+
+class _LongMerge(NamedTuple):
+    id_index: IdIndex
+    segments: Sequence[Segment]
+    draft: SegmentDraft
 
 
 class Indexer:
@@ -55,6 +60,8 @@ class Indexer:
         self._readers = readers or store
         self._indexes = {kind: IdIndex() for kind in RowKind}
         self._is_adding = False
+        self._long_merge: _LongMerge | None = None
+        self._files_tidied = 0  # so many were listed at the last `tidy`
 
     # Adding
 
@@ -126,7 +133,8 @@ class Indexer:
         records = len(table.ids) + len(table.reversals)
         contents = Contents((file,), first_row, builder.end_row, records, builder.greatest)
         with suppress(DiskFull, SegmentUnusable):
-            return (yield from self._write(contents, [table], draft_name))
+            draft = yield from SegmentDraft.begin(self._store, contents, [table], draft_name)
+            return (yield from draft.finish())
         data = yield from blocking(lambda: b"".join(encode_segment(contents, [table], filter_bits([file]))))
         return Segment(partial(BytesFile, data), file.kind, file.number)
 
@@ -157,46 +165,71 @@ class Indexer:
         return merged
 
     def _merge(self, segments: Sequence[Segment], draft_name: str) -> Work[Segment]:
-        """Raises as `_write`. It does not begin if it would take the room that writes need: it would be tried again and again."""
+        draft = yield from self._begin_merge(segments, draft_name)
+        return (yield from draft.finish())
+
+    def _begin_merge(self, segments: Sequence[Segment], draft_name: str) -> Work[SegmentDraft]:
+        """Raises as a draft does. It does not begin if it would take the room that writes need: it would be tried again and again."""
         contents = Contents.joined([segment.contents for segment in segments])
         yield from blocking(lambda: self._store.require_room_for(ID_BYTES * contents.records))
-        return (yield from self._write(contents, segments, draft_name))
-
-    def _write(self, contents: Contents, sources: Sequence[Source], draft_name: str) -> Work[Segment]:
-        """Write a segment, a part in each step. Raises DiskFailed, DiskFull and SegmentUnusable: nothing of it is used."""
-        draft = yield from blocking(lambda: self._store.create(draft_name))
-        parts, first = encode_segment(contents, sources, filter_bits(contents.files)), contents.files[0]
-
-        def publish() -> Segment:
-            draft.append_in_pieces(next(parts))
-            draft.publish(contents.name)
-            return Segment(partial(self._store.open_segment, contents.name), first.kind, first.number)
-
-        try:
-            for _ in range(parts_of(contents.records)):
-                yield from blocking(lambda: draft.append_in_pieces(next(parts)))
-            return (yield from blocking(publish))
-        except (DiskFailed, SegmentUnusable):
-            yield from blocking(draft.abandon)
-            raise
+        return (yield from SegmentDraft.begin(self._store, contents, segments, draft_name))
 
     # Tidying
 
-    def tidy(self, listed: Sequence[HistoryFile]) -> Work[None]:
-        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are not used.
+    def tidy(self, listed: Sequence[HistoryFile]) -> Work[bool]:
+        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are not used. Return whether
+        a long merge had its share, so that another call may find more to do.
 
         Raises SegmentUnusable: a merge found a damaged one, which the next call makes again.
         """
+        shares = max(len(listed) - self._files_tidied, 1) if self._files_tidied else 1
+        self._files_tidied = len(listed)
         for kind, index in [*self._indexes.items()]:
             for segment in [segment for segment in index.segments if segment.has_failed]:
                 yield from self._repair(index, segment)
-            count = len(of_kind(listed, kind))
-            for group in merges([segment for segment in index.segments if segment.contents.files[-1].number < count]):
-                if len(group) > 1:
-                    with suppress(DiskFull):
-                        merged = yield from self._merge(group, _TIDYING)
-                        yield from blocking(partial(_replace, index, group, [merged]))
+            yield from self._abandon_outdated_merge()
+            for group in self._groups(index, len(of_kind(listed, kind))):
+                with suppress(DiskFull):
+                    yield from self._merge_or_begin(index, group)
+        has_long_merge = self._long_merge is not None
+        with suppress(DiskFull):
+            yield from self._continue_long_merge(shares * SHARE_FILES)
         yield from blocking(self._delete_unused)
+        return has_long_merge
+
+    def _groups(self, index: IdIndex, files: int) -> list[Sequence[Segment]]:
+        """Return what is to be merged among the segments of the first files, before and after those of the long merge."""
+        merging = () if self._long_merge is None else self._long_merge.segments
+        listed = [segment for segment in index.segments if segment.contents.files[-1].number < files]
+        runs = [[*run] for is_merging, run in groupby(listed, merging.__contains__) if not is_merging]
+        return [group for run in runs for group in merges(run) if len(group) > 1]
+
+    def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
+        if sum(len(segment.contents.files) for segment in group) < LONG_MERGE_FILES_MIN:
+            merged = yield from self._merge(group, _TIDYING)
+            yield from blocking(partial(_replace, index, group, [merged]))
+        elif self._long_merge is None:
+            self._long_merge = _LongMerge(index, group, (yield from self._begin_merge(group, _MERGING_LONG)))
+
+    def _continue_long_merge(self, files: int) -> Work[None]:
+        merge, self._long_merge = self._long_merge, None  # it stays so after a failure
+        if merge is None:
+            return
+        yield from merge.draft.write(files)
+        if merge.draft.is_whole:
+            merged = yield from merge.draft.finish()
+            yield from blocking(partial(_replace, merge.id_index, merge.segments, [merged]))
+        else:
+            self._long_merge = merge
+
+    def _abandon_outdated_merge(self) -> Work[None]:
+        """One of its segments was made again, or its index belongs to a state that was replaced."""
+        merge = self._long_merge
+        if merge is not None and not (
+            merge.id_index in self._indexes.values() and set(merge.segments) <= set(merge.id_index.segments)
+        ):
+            self._long_merge = None
+            yield from merge.draft.abandon()
 
     def _repair(self, index: IdIndex, segment: Segment) -> Work[None]:
         """Make a segment again, unless it can be read now: perhaps the process had too many open files."""

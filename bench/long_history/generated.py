@@ -61,7 +61,8 @@ def write_backup(directory: Path, files: int, accounts: int, file_rows: int = FI
         run_blocking(indexer.add(written, collected={written[-1]: ids}))
         if len(written) % 32 == 0:
             print(f"{len(written)} of {files} history files", file=sys.stderr)
-    run_blocking(indexer.tidy(written))
+    while run_blocking(indexer.tidy(written)):
+        pass
     members = encode_configuration(Configuration(frozenset({"n1"}), version=CLUSTER_VERSION_NEWEST), {"n1": "n1:1"})
     place = entry.indexes[0], Term(1), entry.times[0], 0, ledger.digest
     snapshot = store.begin(SnapshotHeader(CLUSTER, *place, members, CLUSTER_VERSION_NEWEST, tuple(written)))

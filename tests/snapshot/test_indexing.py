@@ -9,6 +9,7 @@ import pytest
 
 from bankd.core.ledger.state_blocks import EntryRows, TransferRows
 from bankd.errors import DiskFull
+from bankd.snapshot import indexing
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import next_step, run_blocking
 from bankd.storage import id_segment
@@ -87,6 +88,76 @@ def test_segments_merge_as_a_binary_counter_carries_and_every_id_stays_found(): 
         history.require_all_found(history.grow())
         seen.append([last - first + 1 for first, last in history.segments()])
     assert seen == [[1], [2], [2, 1], [4], [4, 1], [4, 2], [4, 2, 1]]
+
+
+@pytest.fixture
+def merging_long(monkeypatch):
+    """A history whose first 8 files have just begun to be merged, two for each new one."""
+    monkeypatch.setattr(indexing, "LONG_MERGE_FILES_MIN", 8)
+    monkeypatch.setattr(indexing, "SHARE_FILES", 2)
+    history = History()
+    history.grow(8)
+    assert history.segments() == [(0, 3), (4, 5), (6, 6), (7, 7)]
+    return history
+
+
+def drafts(history):
+    return [name for name in history.disk.listdir(HIST) if not name.endswith((".rows", ".ids"))]
+
+
+def test_a_long_merge_is_spread_over_the_next_files_while_short_ones_go_on(merging_long):  # K3
+    history, seen = merging_long, []
+    for _ in range(3):
+        history.require_all_found(history.grow())
+        seen.append([last - first + 1 for first, last in history.segments()])
+    assert seen == [[4, 2, 1, 1, 1], [4, 2, 1, 1, 2], [8, 2, 1]]
+    assert drafts(history) == []
+
+
+def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
+    history = merging_long
+    for _ in range(3):
+        history.tidy()
+    assert history.segments() == [(0, 7)]
+    for _ in range(8):
+        history.write()
+    history.add()
+    history.tidy()
+    assert history.segments() == [(0, 15)]
+
+
+def test_a_long_merge_begins_anew_after_a_start(merging_long):
+    again = merging_long.restarted()
+    index = again.add().ids
+    while run_blocking(again.indexer.tidy(again.files)):
+        again.require_all_found(index)
+    assert (again.segments(), drafts(again)) == ([(0, 7)], [])
+
+
+@pytest.mark.parametrize("finder", ["look-up", "merge"])
+def test_a_long_merge_begins_anew_when_one_of_its_segments_is_lost(merging_long, finder):
+    history = merging_long
+    index = history.add().ids
+    history.store.delete_segments(history.store.segment_names()[:1])
+    with pytest.raises(SegmentUnusable):
+        history.tidy() if finder == "merge" else index.find(history.ids, len(history.ids))
+    while run_blocking(history.indexer.tidy(history.files)):
+        history.require_all_found(index)
+    assert (history.segments(), drafts(history)) == ([(0, 7)], [])
+
+
+def test_a_long_merge_that_finds_no_room_leaves_nothing_and_is_tried_again(merging_long, monkeypatch):
+    history = merging_long
+
+    def no_room(*_):
+        raise DiskFull("no room")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("bankd.storage.pending_file.require_room", no_room)
+        history.tidy()
+    assert drafts(history) == []
+    history.require_all_found(history.grow(4))
+    assert history.segments() == [(0, 7), (8, 11)]
 
 
 def test_new_ids_are_seldom_in_doubt_and_never_found():
