@@ -110,7 +110,7 @@ export function statuses(name: string, value: unknown): Status[] {
 /** The id is made here, once, so every try has the same one. */
 export function row(transfer: TransferRequest): Row {
   const fields = withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
-  const { from, to, amount, txId = randomUUID(), memo = '', reference = '', reverses = '' } = fields;
+  const { from, to, amount, txId = makeId(), memo = '', reference = '', reverses = '' } = fields;
   return {
     txId: newId('txId', txId),
     from: text('from', from),
@@ -149,4 +149,10 @@ function ageMs(value: unknown): bigint {
 /** As people find it in their program. */
 export function shown(value: unknown): string {
   return inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 60, maxArrayLength: 3 }).slice(0, 100);
+}
+
+/** A UUIDv7 (RFC 9562, 5.7): the time, and 74 random bits. A bank with a long history sees at once that such an id is new. */
+export function makeId(): string {
+  const ms = Date.now().toString(16).padStart(12, '0');
+  return `${ms.slice(0, 8)}-${ms.slice(8)}-7${randomUUID().slice(15)}`;
 }

@@ -1,6 +1,5 @@
 /** The calls of a bank. */
 
-import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
@@ -77,7 +76,7 @@ export class BankClient {
    * Rejects with an `AccountExistsError` if another request opened the account.
    */
   async createAccount(account: string, options: CreateAccountOptions = {}): Promise<OpenedAccount> {
-    const { initialBalance = 0n, requestId = randomUUID(), ...limits } = check.withFields('options', options, CREATE_FIELDS);
+    const { initialBalance = 0n, requestId = check.makeId(), ...limits } = check.withFields('options', options, CREATE_FIELDS);
     const request = create(CreateAccountRequestSchema, {
       account: { id: check.text('account', account) },
       initialBalance: check.money('initialBalance', initialBalance),

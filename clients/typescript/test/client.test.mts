@@ -59,6 +59,16 @@ test('a transfer whose answers are lost is sent again with the same id', async (
   assert.equal(transfer.time.toISOString(), '2023-11-14T22:13:20.000Z');
 });
 
+test('an id that the client makes is a UUIDv7 of this moment', async (t) => {
+  t.mock.method(Date, 'now', () => 0x01c0_ffee_1234);
+  const [first, second] = await bank.transferMany([
+    { from: 'a', to: 'b', amount: 1n },
+    { from: 'a', to: 'b', amount: 1n },
+  ]);
+  assert.match(first!.txId, /^01c0ffee-1234-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+  assert.notEqual(first!.txId, second!.txId);
+});
+
 test('the longest pause between two tries doubles, and no try begins after the time limit', async (t) => {
   t.mock.method(Math, 'random', () => 0.999);
   const arrivals: number[] = [];
