@@ -4,7 +4,7 @@
 - Linearizable balances share one such read. It begins after all of them have arrived, so when it is answered the ledger is fresh enough for all.
 
 A call gets the answer that it would get alone. Where the bundle cannot give that, the call goes alone: a transfer with unknown fields, another
-read mode, an account that is not found, and all calls of a bundle that is refused for good.
+read mode, an account that is not found, and all calls of a bundle whose refusal is not retryable.
 """
 
 from collections.abc import Callable, Sequence
@@ -32,9 +32,8 @@ from bankd.wire.responses import encode_response
 BUNDLED: Final = frozenset({Method.TRANSFER, Method.GET_BALANCE})
 BUNDLED_BYTES_MAX: Final = 1024  # of one call's request: the longest ids and texts fit in
 BUNDLE_CALLS_MAX: Final = 256  # they take a few milliseconds
-BALANCES_WAITING_MAX: Final = (
-    512  # in all bundles: one turn may answer them all, while other reads are answered in slices
-)
+# In all bundles. One turn may answer them all, while other reads are answered in slices.
+BALANCES_WAITING_MAX: Final = 512
 
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", "memo", "reference", "reverses")
 _ANY_BALANCE: Final = encode_latest_balance(OPENING_ACCOUNT)  # every bank has this account

@@ -3,7 +3,7 @@
 Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a start; one call waits for
 another. `tidy` replaces segments that are there already. So a merge that takes a minute delays no snapshot.
 
-A long merge would take a third of the node's speed while it lasts. So it is spread: each new history file, and each further `tidy`, does a
+A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further `tidy`, does a
 share of it. Short merges go on meanwhile, and other long ones wait.
 
 A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it replaces are deleted later. So

@@ -126,7 +126,7 @@ def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merg
     assert history.segments() == [(0, 15)]
 
 
-def test_a_long_merge_begins_anew_after_a_start(merging_long):
+def test_a_long_merge_begins_again_after_a_start(merging_long):
     again = merging_long.restarted()
     index = again.add().ids
     while run_blocking(again.indexer.tidy(again.files)):
@@ -135,7 +135,7 @@ def test_a_long_merge_begins_anew_after_a_start(merging_long):
 
 
 @pytest.mark.parametrize("finder", ["look-up", "merge"])
-def test_a_long_merge_begins_anew_when_one_of_its_segments_is_lost(merging_long, finder):
+def test_a_long_merge_begins_again_when_one_of_its_segments_is_lost(merging_long, finder):
     history = merging_long
     index = history.add().ids
     history.store.delete_segments(history.store.segment_names()[:1])
