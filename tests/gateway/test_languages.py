@@ -1,5 +1,6 @@
 """The programs in docs/languages.md: made with the commands of the page, and run against a bank."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -26,6 +27,7 @@ JARS = """grpc-api grpc-context grpc-core grpc-netty grpc-protobuf grpc-protobuf
     netty-buffer netty-codec netty-codec-http netty-codec-http2 netty-common netty-handler netty-handler-proxy netty-resolver
     netty-transport netty-transport-native-unix-common geronimo-annotation-1.3-spec"""
 JAVA_LIBRARIES = [f"/usr/share/java/{name}.jar" for name in JARS.split()]
+RUST_LIBRARIES = os.environ.get("RUST_LIBRARIES", "/usr/share/cargo/registry")  # Debian's, since version 13
 
 # Programs and files that tell whether the packages are there. `.ci/run` installs the same packages.
 NEEDED = {
@@ -37,12 +39,14 @@ NEEDED = {
         f"{GO_LIBRARIES}/src/github.com/golang/protobuf/proto/registry.go",
     ),
     "java": ("protoc", "javac", "grpc_java_plugin", *JAVA_LIBRARIES),
+    "rust": ("protoc", "cargo", f"{RUST_LIBRARIES}/tonic-build-0.12.3"),
 }
 PACKAGES = {
     "go": """protobuf-compiler golang-go protoc-gen-go protoc-gen-go-grpc golang-google-grpc-dev golang-google-genproto-dev
         golang-github-golang-protobuf-1-5-dev""",
     "java": """protobuf-compiler default-jdk-headless protobuf-compiler-grpc-java-plugin libgrpc-java libprotobuf-java libnetty-java
         libguava-java libgoogle-gson-java libperfmark-java libgeronimo-annotation-1.3-spec-java""",
+    "rust": "protobuf-compiler cargo librust-tonic-dev librust-tonic-build-dev librust-rand-dev",
 }
 
 # Runs Pay in a thread that was interrupted before.
@@ -93,7 +97,27 @@ def java_program(tmp_path_factory):
     return ["java", "-cp", f"{folder}/classes:{libraries}", "Pay"]
 
 
-@pytest.fixture(params=["go", "java"])
+@pytest.fixture(scope="session")
+def rust_program(tmp_path_factory):
+    folder = shutil.copytree(ROOT / "clients" / "rust", tmp_path_factory.mktemp("rust") / "pay")
+    (folder / "proto").symlink_to(ROOT / "proto")
+    settings = [
+        "source.crates-io.replace-with='debian'",
+        f"source.debian.directory='{RUST_LIBRARIES}'",
+        "profile.dev.debug=false",
+    ]
+    run(
+        "cargo",
+        "build",
+        "--offline",
+        *[f"--config={one}" for one in settings],
+        folder=folder,
+        limit_s=BUILD_SECONDS_MAX,
+    )
+    return [str(folder / "target" / "debug" / "pay")]
+
+
+@pytest.fixture(params=["go", "java", "rust"])
 def program(request):
     """The command that runs it."""
     if not all(shutil.which(name) or Path(name).exists() for name in NEEDED[request.param]):
