@@ -35,8 +35,7 @@ from bankd.types import Report, no_report
 BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte
 HASHED_BLOCKS_STEP: Final = 8  # some 5 ms
 LONG_MERGE_FILES_MIN: Final = 32  # a merge of so many takes more than a second
-# Merged for each new file. Keeping up takes less than half of that. With fewer, filters that the merge replaces would take memory for longer.
-SHARE_FILES: Final = 6
+SHARE_FILES_MIN: Final = 3
 
 _ADDING: Final = "indexing"  # temporary names
 _TIDYING: Final = "merging"
@@ -193,7 +192,7 @@ class Indexer:
                     yield from self._merge_or_begin(index, group)
         has_long_merge = self._long_merge is not None
         with suppress(DiskFull):
-            yield from self._continue_long_merge(shares * SHARE_FILES)
+            yield from self._continue_long_merge(shares * _share_files(len(listed)))
         yield from blocking(self._delete_unused)
         return has_long_merge
 
@@ -205,10 +204,16 @@ class Indexer:
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
-        if sum(len(segment.contents.files) for segment in group) < LONG_MERGE_FILES_MIN:
-            merged = yield from self._merge(group, _TIDYING)
-            yield from blocking(partial(_replace, index, group, [merged]))
-        elif self._long_merge is None:
+        """The last segments of a long merge become one first: until it ends, each of them costs every new id a look at a filter."""
+        last = group[-1].contents.files[-1].number
+        short = group
+        if last - group[0].contents.files[0].number + 1 >= LONG_MERGE_FILES_MIN:
+            short = [one for one in group if last - one.contents.files[0].number < LONG_MERGE_FILES_MIN // 2]
+        if len(short) > 1:
+            merged = yield from self._merge(short, _TIDYING)
+            yield from blocking(partial(_replace, index, short, [merged]))
+            group = [*group[: -len(short)], merged]
+        if len(group) > 1 and self._long_merge is None:
             self._long_merge = _LongMerge(index, group, (yield from self._begin_merge(group, _MERGING_LONG)))
 
     def _continue_long_merge(self, files: int) -> Work[None]:
@@ -262,6 +267,15 @@ class Indexer:
 
     def _segments(self) -> Iterator[Segment]:
         return (segment for index in self._indexes.values() for segment in index.segments)
+
+
+def _share_files(files: int) -> int:
+    """Return how many files a long merge does for each new one: one more than it takes to keep up.
+
+    Of the merges that are due, every second one of each size becomes a part of a longer one. So keeping up takes half a file for each long size.
+    """
+    sizes = (files // LONG_MERGE_FILES_MIN).bit_length()
+    return max(-(-sizes // 2) + 1, SHARE_FILES_MIN)
 
 
 def _fits(indexed: Sequence[HistoryFile], files: Sequence[HistoryFile]) -> bool:

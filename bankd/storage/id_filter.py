@@ -1,22 +1,25 @@
 """Bloom filters that tell which hashes a segment of the id index may have. A filter never misses a hash, and names a few others.
 
-A filter is a row of blocks of eight 32-bit words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads
-one place in memory, and the hashes of one range make their part of the filter without the others.
+A filter is a row of blocks of eight 64-bit words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads
+one line of the processor's cache, and the hashes of one range make their part of the filter without the others.
 
-| bits for each hash | 8 | 10 | 12 | 16 | 24 |
+| bits for each hash | 8 | 13 | 16 | 20 | 24 |
 |---|---|---|---|---|---|
-| other hashes that it names, of 1,000 | 33 | 13 | 5 | 1.3 | 0.2 |
+| other hashes that it names, of 1,000 | 29 | 2.8 | 0.9 | 0.3 | 0.1 |
 
 Source: Putze, Sanders and Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (2007), for the blocks.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-BLOCK_BYTES: Final = 32
+BLOCK_BYTES: Final = 64
 _WORDS: Final = 8
+_WORD_BITS: Final = 64
+_PROBED_MIN: Final = 12  # fewer hashes are looked up faster one by one
 # Hashes of one block have equal upper bits. Multiplied by an odd number, each of their bytes depends on the lower bits, too.
 _MIXER: Final = 0x9E3779B97F4A7C15
 _HALF: Final = np.uint64(32)
@@ -24,49 +27,80 @@ _HALF: Final = np.uint64(32)
 Hashes = npt.NDArray[np.uint64]
 
 
-class Probe:
-    """Hashes to look up. What they ask of a block is the same in every filter."""
-
-    def __init__(self, hashes: Hashes) -> None:
-        self.upper_halves = hashes >> _HALF
-        mixed = (hashes * np.uint64(_MIXER)).astype("<u8", copy=False).view(np.uint8).reshape(-1, _WORDS)
-        self.bits = np.left_shift(np.uint32(1), mixed & np.uint8(31), dtype="<u4").view("<u8")
-
-    def places(self, blocks: int) -> npt.NDArray[np.intp]:
-        """Return the block of each hash, in a filter of so many."""
-        return (self.upper_halves * np.uint64(blocks) >> _HALF).astype(np.intp)
-
-
-def bits_of(hash_: int) -> int:
-    """Return what `Probe` has for one hash, as a number of 256 bits. For a few hashes this takes a tenth of numpy's time."""
-    mixed = (hash_ * _MIXER % 2**64).to_bytes(_WORDS, "little")
-    return sum([1 << 32 * word + (byte & 31) for word, byte in enumerate(mixed)])
-
-
 def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
     """Return one of the equal parts of a filter of so many blocks. `hashes`: all that belong there, in any order."""
     size = blocks // parts
-    part = np.zeros((size, BLOCK_BYTES // 8), "<u8")
+    part = np.zeros((size, _WORDS), "<u8")
     if len(hashes):
-        probe = Probe(np.sort(hashes, kind="stable"))
-        places = probe.places(blocks) - number * size
+        hashes = np.sort(hashes, kind="stable")
+        places, chosen = _places(hashes >> _HALF, blocks) - number * size, _chosen_bits(hashes)
         firsts = np.flatnonzero(np.diff(places, prepend=-1))
-        part[places[firsts]] = np.bitwise_or.reduceat(probe.bits, firsts)
+        for word in range(_WORDS):  # all at once would not fit into the processor's cache
+            part[places[firsts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), firsts)
     return part.tobytes()
 
 
 class Filter:
-    def __init__(self, data: memoryview) -> None:
-        """`data`: all parts, joined."""
-        self._data = data
-        self._blocks = np.frombuffer(data, "<u8").reshape(-1, BLOCK_BYTES // 8)
+    """All its bits are clear until `data` is filled with the parts, joined."""
 
-    def may_have(self, probe: Probe) -> npt.NDArray[np.bool_]:
-        missing = probe.bits & ~self._blocks.take(probe.places(len(self._blocks)), axis=0)
-        found: npt.NDArray[np.bool_] = missing[:, 0] | missing[:, 1] | missing[:, 2] | missing[:, 3] == 0
-        return found
+    def __init__(self, blocks: int) -> None:
+        memory = np.zeros((blocks + 1) * BLOCK_BYTES, np.uint8)
+        aligned = memory[-memory.ctypes.data % BLOCK_BYTES :][: blocks * BLOCK_BYTES]
+        self.data = aligned.data
+        self.blocks = aligned.view("<u8").reshape(blocks, _WORDS)
 
-    def may_have_one(self, hash_: int, bits: int) -> bool:
-        """`bits`: `bits_of(hash_)`."""
-        begin = ((hash_ >> 32) * len(self._blocks) >> 32) * BLOCK_BYTES
-        return int.from_bytes(self._data[begin : begin + BLOCK_BYTES], "little") & bits == bits
+
+def named_by(filters: Sequence[Filter | None], hashes: Hashes) -> list[Sequence[int]]:
+    """Return for each filter the places of the hashes that it names, in order. None stands for one that names all."""
+    probe = _FewHashes(hashes) if len(hashes) < _PROBED_MIN else _ManyHashes(hashes)
+    return [range(len(hashes)) if filter_ is None else probe.named_by(filter_) for filter_ in filters]
+
+
+class _ManyHashes:
+    """What they ask of a block is the same in every filter."""
+
+    def __init__(self, hashes: Hashes) -> None:
+        self._upper_halves = hashes >> _HALF
+        self._masks = _masks(_chosen_bits(hashes))
+
+    def named_by(self, filter_: Filter) -> list[int]:
+        words = filter_.blocks.take(_places(self._upper_halves, len(filter_.blocks)), axis=0)
+        words &= self._masks
+        lacking = (words == 0).view(np.uint64)  # eight answers as one number
+        named: list[int] = np.flatnonzero(lacking == 0).tolist()
+        return named
+
+
+class _FewHashes:
+    """The same with a block as one number of Python. For one hash this takes a tenth of numpy's time."""
+
+    def __init__(self, hashes: Hashes) -> None:
+        self._wanted = [(hash_ >> 32, _mask_of_block(hash_)) for hash_ in hashes.tolist()]
+
+    def named_by(self, filter_: Filter) -> list[int]:
+        named, data, blocks = [], filter_.data, len(filter_.blocks)
+        for place, (upper_half, mask) in enumerate(self._wanted):
+            begin = (upper_half * blocks >> 32) * BLOCK_BYTES
+            if int.from_bytes(data[begin : begin + BLOCK_BYTES], "little") & mask == mask:
+                named.append(place)
+        return named
+
+
+def _places(upper_halves: Hashes, blocks: int) -> npt.NDArray[np.int64]:
+    """Return the block of each hash, in a filter of so many."""
+    return (upper_halves * np.uint64(blocks) >> _HALF).view(np.int64)
+
+
+def _chosen_bits(hashes: Hashes) -> npt.NDArray[np.uint8]:
+    """Return for each hash the number of its bit in each word."""
+    mixed = (hashes * np.uint64(_MIXER)).astype("<u8", copy=False).view(np.uint8).reshape(-1, _WORDS)
+    return mixed & np.uint8(_WORD_BITS - 1)
+
+
+def _masks(chosen_bits: npt.NDArray[np.uint8]) -> Hashes:
+    return np.left_shift(np.uint64(1), chosen_bits, dtype=np.uint64)
+
+
+def _mask_of_block(hash_: int) -> int:
+    mixed = (hash_ * _MIXER % 2**64).to_bytes(_WORDS, "little")
+    return sum([1 << _WORD_BITS * word + byte % _WORD_BITS for word, byte in enumerate(mixed)])

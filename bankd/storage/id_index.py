@@ -11,38 +11,37 @@ is written again at most once for each doubling of the history, and there are as
 One thread changes the list of segments, and reads them. The event loop calls `in_doubt` at the same time. That is safe, because the list is replaced
 as a whole.
 
-Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and 1.4 to 1.7 beyond 35 million (`filter_bits`).
+Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and 1.6 to 2 beyond 30 million (`filter_bits`).
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import compress
+from itertools import chain
 from typing import Final
 
 import attrs
 import numpy as np
-import numpy.typing as npt
 
 from bankd.core.ledger.filed import HistoryFile
-from bankd.storage.id_filter import Probe, bits_of
+from bankd.storage.id_filter import named_by
 from bankd.storage.id_segment import Segment, parts_of
 from bankd.storage.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes
 
 ROWS_END: Final = 2**32  # later rows stay in memory: here their ids would not be found, and count as new
-FILTER_BITS_MIN: Final = 11
+FILTER_BITS_MIN: Final = 13
 FILTER_BITS_MAX: Final = 24
 FILTER_BITS_OF_ALL_FILES: Final = 1536  # for one id of each; 50 MB with 262,144 ids in a file
-_PROBED_MIN: Final = 12  # fewer ids are looked up faster one by one
 
 
 def filter_bits(files: Sequence[HistoryFile]) -> int:
     """Return how many bits for each id the filter of a segment has.
 
-    The longer the history, the fewer. A false alarm costs the same in every segment, and is cheaper to avoid in a small one: so a segment has two
+    The longer the history, the fewer. A false alarm costs the same in every segment, and is cheaper to avoid in a small one: so a segment has 1.5
     bits more than one of twice its size. (Dayan, Athanassoulis and Idreos, "Monkey", SIGMOD 2017.)
     """
     all_files = files[-1].number + 1
     of_the_largest = max(FILTER_BITS_OF_ALL_FILES // all_files, FILTER_BITS_MIN)
-    return min(of_the_largest + 2 * ((all_files // len(files)).bit_length() - 1), FILTER_BITS_MAX)
+    halvings = (all_files // len(files)).bit_length() - 1
+    return min(of_the_largest + 3 * halvings // 2, FILTER_BITS_MAX)
 
 
 def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
@@ -103,18 +102,15 @@ class IdIndex:
             if len(newer) == len(ids):
                 return ()
             ids = [id_ for id_ in ids if id_ <= greatest]
-        hashes, segments = hash_ids(ids), _not_older(segments, ids)
-        if len(ids) < _PROBED_MIN:
-            return [*compress(ids, [_any_may_have(segments, hash_) for hash_ in short_hashes(hashes).tolist()])]
-        probe = Probe(short_hashes(hashes))
-        return [*compress(ids, np.any([_may_have(segment, probe) for segment in segments], axis=0).tolist())]
+        named = named_by([segment.filter for segment in _not_older(segments, ids)], short_hashes(hash_ids(ids)))
+        return [ids[place] for place in sorted(set(chain.from_iterable(named)))]
 
     def find(self, ids: Sequence[str], end_row: int) -> list[Found]:
         """Read what is listed under each id, in the rows before `end_row`. Blocks. Raises SegmentUnusable."""
         hashes, found = hash_ids(ids), [Found() for _ in ids]
-        probe = Probe(short_hashes(hashes))
-        for segment in _not_older(self.segments, ids):
-            places = np.flatnonzero(_may_have(segment, probe)).tolist()
+        segments = _not_older(self.segments, ids)
+        named = named_by([segment.filter for segment in segments], short_hashes(hashes))
+        for segment, places in zip(segments, named, strict=True):
             if places and segment.contents.first_row < end_row:
                 listed = segment.find([hashes[place * HASH_BYTES : (place + 1) * HASH_BYTES] for place in places])
                 for place, (rows, reversals) in zip(places, listed, strict=True):
@@ -138,13 +134,3 @@ def _not_older(segments: tuple[Segment, ...], ids: Sequence[str]) -> tuple[Segme
         return segments
     least = min(ids)
     return tuple([segment for segment in segments if least <= segment.contents.greatest])
-
-
-def _may_have(segment: Segment, probe: Probe) -> npt.NDArray[np.bool_]:
-    filter_ = segment.filter
-    return np.ones(len(probe.bits), np.bool_) if filter_ is None else filter_.may_have(probe)
-
-
-def _any_may_have(segments: Sequence[Segment], hash_: int) -> bool:
-    bits = bits_of(hash_)
-    return any((filter_ := one.filter) is None or filter_.may_have_one(hash_, bits) for one in segments)

@@ -4,7 +4,7 @@ Only the filter and the directory are in memory. Hashes are spread evenly, so th
 one bucket of 3 to 6 KB. A segment is written part by part, and each part has its piece of the filter. So a merge takes the memory of one part,
 however large the segment is.
 
-    part       up to 512 buckets · their piece of the filter
+    part       up to 128 buckets · their piece of the filter
     ...
     directory  `_HEAD` · content id (16 bytes) and u64 size of each history file · u64 end of each bucket and piece · u32 CRC32C of each
     footer     u32 bytes of the directory · u32 its CRC32C
@@ -34,9 +34,10 @@ from bankd.storage.history_format import CONTENT_ID_BYTES, SUFFIXES
 from bankd.storage.id_filter import BLOCK_BYTES, Filter, encode_part
 from bankd.storage.id_table import ID, REVERSAL, UUID_LETTERS, Table, edges
 
-FORMAT: Final = 7  # another number: a file of another build, which is made again
+FORMAT: Final = 8  # another number: a file of another build, which is made again
 BUCKET_RECORDS_MIN: Final = 256
-PART_BUCKETS: Final = 512
+# With 512, the arrays of a part were too large for the allocator to keep, and a merge spent its time on page faults.
+PART_BUCKETS: Final = 128
 
 # format, files, first row, end row, records, buckets, blocks of the filter, the greatest UUIDv7 (zeros: none)
 _HEAD: Final = Struct(f"<2I3Q2I{UUID_LETTERS}s")
@@ -185,13 +186,13 @@ class Segment:
         self._crcs = np.frombuffer(directory, "<u4", blocks, at + 8 * blocks)
 
     def load_filter(self) -> None:
-        data, at = np.empty(self._filter_blocks * BLOCK_BYTES, np.uint8).data, 0
+        filter_, at = Filter(self._filter_blocks), 0
         with self._opened() as file:
             for number in range(self._part_buckets, len(self._ends), self._part_buckets + 1):
                 [piece] = self._read(file, number, number + 1)
-                data[at : at + len(piece)] = piece
+                filter_.data[at : at + len(piece)] = piece
                 at += len(piece)
-        self.filter = Filter(data)
+        self.filter = filter_
 
     def find(self, long_hashes: Sequence[bytes]) -> list[tuple[list[int], list[tuple[int, int]]]]:
         """Return for each hash the rows that may have its id, and the rows and amounts of the reversals of that id."""

@@ -15,7 +15,7 @@ from bankd.snapshot.jobs import next_step, run_blocking
 from bankd.storage import id_segment
 from bankd.storage.history_format import file_name
 from bankd.storage.history_store import HistoryStore
-from bankd.storage.id_filter import BLOCK_BYTES, Filter, Probe, bits_of, encode_part
+from bankd.storage.id_filter import BLOCK_BYTES, Filter, encode_part, named_by
 from bankd.storage.id_index import filter_bits
 from bankd.storage.id_segment import SegmentUnusable
 from tests.storage.crashes import every_interruption
@@ -94,10 +94,10 @@ def test_segments_merge_as_a_binary_counter_carries_and_every_id_stays_found(): 
 def merging_long(monkeypatch):
     """A history whose first 8 files have just begun to be merged, two for each new one."""
     monkeypatch.setattr(indexing, "LONG_MERGE_FILES_MIN", 8)
-    monkeypatch.setattr(indexing, "SHARE_FILES", 2)
+    monkeypatch.setattr(indexing, "SHARE_FILES_MIN", 2)
     history = History()
     history.grow(8)
-    assert history.segments() == [(0, 3), (4, 5), (6, 6), (7, 7)]
+    assert history.segments() == [(0, 3), (4, 7)]
     return history
 
 
@@ -110,8 +110,16 @@ def test_a_long_merge_is_spread_over_the_next_files_while_short_ones_go_on(mergi
     for _ in range(3):
         history.require_all_found(history.grow())
         seen.append([last - first + 1 for first, last in history.segments()])
-    assert seen == [[4, 2, 1, 1, 1], [4, 2, 1, 1, 2], [8, 2, 1]]
+    assert seen == [[4, 4, 1], [4, 4, 2], [8, 2, 1]]
     assert drafts(history) == []
+
+
+def test_the_share_of_long_merges_grows_with_the_history(monkeypatch):
+    monkeypatch.setattr(indexing, "LONG_MERGE_FILES_MIN", 2)
+    history = History()
+    for _ in range(160):
+        history.grow()
+    assert history.segments()[0] == (0, 127)
 
 
 def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
@@ -378,20 +386,21 @@ def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_f
     assert found == {1, 2}
 
 
-@pytest.mark.parametrize(("bits", "named_max"), [(8, 360), (12, 70), (24, 6)])
+@pytest.mark.parametrize(("bits", "named_max"), [(8, 330), (13, 40), (24, 4)])
 def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_says(bits, named_max):
     draw = np.random.default_rng(3)
     added, others = (draw.integers(0, 2**64, 10_000, dtype=np.uint64) for _ in range(2))
     blocks = len(added) * bits // (8 * BLOCK_BYTES * 4) * 4
     parts = [encode_part(added[added >> np.uint64(62) == part], part, 4, blocks) for part in range(4)]
-    filter_ = Filter(memoryview(b"".join(parts)))
-    assert filter_.may_have(Probe(added)).all()
-    named = filter_.may_have(Probe(others))
-    assert named.sum() <= named_max
-    assert named.tolist() == [filter_.may_have_one(hash_, bits_of(hash_)) for hash_ in others.tolist()]
+    filter_ = Filter(blocks)
+    filter_.data[:] = b"".join(parts)
+    assert named_by([filter_], added) == [[*range(len(added))]]
+    [named] = named_by([filter_], others)
+    assert len(named) <= named_max
+    assert named == [place for place in range(len(others)) if named_by([filter_], others[place : place + 1])[0]]
 
 
-def test_filters_of_a_hundred_million_ids_stay_below_165_mb():  # B1
+def test_filters_of_a_hundred_million_ids_stay_below_182_mb():  # B1
     @attrs.frozen
     class File:
         number: int
@@ -401,4 +410,4 @@ def test_filters_of_a_hundred_million_ids_stay_below_165_mb():  # B1
         for size in (1 << power for power in range(8, -1, -1) if count & 1 << power):
             bits += size * 262_144 * filter_bits([File(number) for number in range(first, first + size)])
             first += size
-        assert bits / 8 < 165e6
+        assert bits / 8 < 182e6
