@@ -146,7 +146,7 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
     def note(id_: str, found: Found) -> None:
-        rows.update(found.rows, found.reversals if wanted.entry is None else ())
+        rows.update(found.rows, () if wanted.entries else found.reversals)
         if found.reversals:
             returned[id_] = sum(found.reversals.values()), len(found.reversals)
 

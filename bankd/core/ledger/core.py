@@ -152,18 +152,17 @@ class Ledger:
 
     def _unread_by_entry(self, filed: Filed, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
         supplied = self._supplied
-        if supplied is not None and supplied.entry == index and supplied.filed is filed:
+        if supplied is not None and index in supplied.entries and supplied.filed is filed:
             return None
-        ids, request_ids = _ids_in(commands)
-        return self._unread(filed, index, filed.ids.in_doubt(ids), filed.request_ids.in_doubt(request_ids))
+        return self._unread(filed, range(index, index + 1), *_in_doubt(filed, commands))
 
     def _unread(
-        self, filed: Filed, entry: LogIndex | None, ids: Sequence[str], request_ids: Sequence[str] = ()
+        self, filed: Filed, entries: range, ids: Sequence[str], request_ids: Sequence[str] = ()
     ) -> RowsWanted | None:
         """Return what to ask for, or None if no id is in doubt, or these have just been supplied."""
         wanted = None
         if ids or request_ids:
-            wanted = RowsWanted(filed, entry, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)))
+            wanted = RowsWanted(filed, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)))
             if wanted == self._supplied:
                 return None
         self._supplied, self._transfers.read_back = None, NOTHING_READ
@@ -216,7 +215,7 @@ class Ledger:
                 return NotFound() if balance is None else BalanceFound(balance)
             case GetTransfer(tx_id):
                 filed = self.filed if self._transfers.index.find(tx_id) is None else None
-                if filed is not None and (wanted := self._unread(filed, None, filed.ids.in_doubt((tx_id,)))):
+                if filed is not None and (wanted := self._unread(filed, range(0), filed.ids.in_doubt((tx_id,)))):
                     return wanted
                 transfer = self._transfers.find(tx_id)
                 return NotFound() if transfer is None else TransferFound(transfer)
@@ -267,6 +266,22 @@ class Ledger:
     def _advance(self, index: LogIndex) -> None:
         assert index == self.applied_index + 1, f"entry {index} cannot follow {self.applied_index}"
         self.applied_index = index
+
+
+def with_next_entry(wanted: RowsWanted, commands: Sequence[Command]) -> RowsWanted:
+    """Add what the entry after those of `wanted` needs. Files never change, so the answer holds whatever the entries before it do."""
+    ids, request_ids = _in_doubt(wanted.filed, commands)
+    return RowsWanted(
+        wanted.filed,
+        range(wanted.entries.start, wanted.entries.stop + 1),
+        tuple(dict.fromkeys((*wanted.ids, *ids))),
+        tuple(dict.fromkeys((*wanted.request_ids, *request_ids))),
+    )
+
+
+def _in_doubt(filed: Filed, commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
+    ids, request_ids = _ids_in(commands)
+    return filed.ids.in_doubt(ids), filed.request_ids.in_doubt(request_ids)
 
 
 def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:

@@ -89,7 +89,7 @@ class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
     filed: Filed
-    entry: LogIndex | None  # that needs them. None: a read does, and wants the reversals of these transfers, too
+    entries: range  # the log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
 

@@ -15,16 +15,18 @@ When a snapshot is due (`snapshot_policy`), nothing more is applied until `sched
 snapshot must have the state at exactly this index.
 
 An entry may need transfers that are in history files (`wanted`): a repeated id, for example. Then nothing more is applied until `supply`.
+What the next entries need is asked for with it: in a long history nearly every large batch of random ids has a few that are in doubt.
 """
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from itertools import islice
+from typing import Final, Protocol
 
 import attrs
 
 from bankd.core.ledger.commands import Command
-from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.core import Ledger, with_next_entry
 from bankd.core.ledger.filed import RowsRead, RowsWanted
 from bankd.core.raft.configurations import ConfigurationCodec
 from bankd.core.raft.messages import Entry, EntryType
@@ -38,6 +40,8 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, H
 from bankd.errors import ProtocolError, Refusal, UnknownEntryVersion
 from bankd.status import DigestReport
 from bankd.types import LogIndex, Term, TimeNs
+
+IDS_AHEAD_MAX: Final = 256  # with more in doubt, one entry is enough work for the driver
 
 
 class Batch(Protocol):
@@ -95,7 +99,8 @@ class Applier:
         self.ledger = ledger
         self.backlog.clear()
         self.wanted: RowsWanted | None = None  # the first entry of the backlog needs them
-        self._decoded: Batch | None = None  # that entry, until it is applied
+        self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog that were looked at for that
+        self._alone_before = 0  # entries before this index ask for their own rows only
         self._rows_supplied = 0
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
         self.applied_term = applied.term
@@ -133,6 +138,13 @@ class Applier:
         self.ledger.supply(read)
         self.wanted, self._rows_supplied = None, len(read.transfers) + len(read.requests)
 
+    def ask_one_by_one(self) -> bool:
+        """The driver cannot read what is `wanted`. If that is for several entries, forget it and return True: the first ones may need no damaged file."""
+        if self.wanted is None or len(self.wanted.entries) == 1:
+            return False
+        self._alone_before, self.wanted = self.wanted.entries.stop, None
+        return True
+
     def apply(self, budget_ns: int, replies: list[Reply]) -> int:
         """Apply entries until the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an entry wants rows from
         history files. Append the answers to `replies`.
@@ -150,6 +162,8 @@ class Applier:
             if entry.type is EntryType.COMMANDS:
                 size, commands = len(entry.body), self._apply_commands(entry, replies)
                 if self.wanted is not None:
+                    if entry.index >= self._alone_before:
+                        self.wanted = self._look_ahead(self.wanted, budget_ns)
                     break
             else:
                 if entry.type is EntryType.CONFIG:
@@ -171,6 +185,27 @@ class Applier:
                 self._rows_supplied = 0
         return budget_ns
 
+    def _look_ahead(self, wanted: RowsWanted, budget_ns: int) -> RowsWanted:
+        """Add what the entries after the first one need, as many as could be applied within the budget."""
+        for entry in islice(self.backlog, 1, None):
+            is_enough = budget_ns <= 0 or len(wanted.ids) + len(wanted.request_ids) > IDS_AHEAD_MAX
+            if is_enough or entry.type is not EntryType.COMMANDS:
+                break
+            try:
+                commands = self._writes.proposed_commands(entry.index) or self._decode(entry).commands
+            except UnknownEntryVersion:  # raised when it is the first one
+                break
+            wanted = with_next_entry(wanted, commands)
+            budget_ns -= applying_ns(len(entry.body), len(commands), 0)
+        return wanted
+
+    def _decode(self, entry: Entry) -> Batch:
+        """The result is kept until the entry is applied."""
+        batch = self._decoded.get(entry.index)
+        if batch is None:
+            batch = self._decoded[entry.index] = self._codec.decode(entry.body, self._codec.version_max)
+        return batch
+
     def _pass_mark(self) -> None:
         if self.version >= HISTORY_SINCE:
             if self._policy.is_due(self._marks, self._counts, self.ledger.account_count):
@@ -181,11 +216,12 @@ class Applier:
         """Apply one entry, or set `wanted`. Return the number of its commands."""
         ours = self._writes.take_proposed(entry.index, entry.term)
         if ours is None:
-            batch, self._decoded = self._decoded or self._codec.decode(entry.body, self._codec.version_max), None
+            batch = self._decode(entry)
             decided = self.ledger.apply(entry.index, batch.time_ns, batch.commands)
             if isinstance(decided, RowsWanted):
-                self.wanted, self._decoded = decided, batch
+                self.wanted = decided
                 return 0
+            del self._decoded[entry.index]
             self._raise_version(batch.version)
             return len(batch.commands)
         outcomes = self.ledger.apply(entry.index, ours.time_ns, [call.command for call in ours.calls])

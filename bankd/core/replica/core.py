@@ -227,7 +227,9 @@ class Replica:
         if event.result is None:
             refusal = refusals.history_unreadable(self.raft.node_id)
             self._answer_all(self._reads.history_unreadable(event.wanted), refusal)
-            if is_for_entry:
+            if is_for_entry and self._applier.ask_one_by_one():
+                self._must_apply = True
+            elif is_for_entry:
                 self._unreadable = self._applier.wanted
             return
         self._reads.history_read(event.wanted, event.result)

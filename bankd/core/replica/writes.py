@@ -14,7 +14,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import CreateAccount
+from bankd.core.ledger.commands import Command, CreateAccount
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.events import ReplyTo, WriteCall
 from bankd.types import LogIndex, Term, TimeNs
@@ -67,6 +67,11 @@ class Writes:
         assert entry.term == term, f"index {index} was proposed in term {entry.term} and committed in {term}"
         self.count -= entry.waiting
         return entry
+
+    def proposed_commands(self, index: LogIndex) -> list[Command] | None:
+        """Return the commands of a committed entry, if this node proposed it."""
+        entry = self._proposed.get(index)
+        return None if entry is None else [call.command for call in entry.calls]
 
     def put_back(self, index: LogIndex, entry: ProposedEntry) -> None:
         """The entry that was just taken cannot be applied yet."""

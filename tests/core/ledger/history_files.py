@@ -78,7 +78,7 @@ class Files:
             record = transfer.record
             reverses = record.status is OK and record.reverses in wanted.ids
             is_extra = row in self.extra_rows and len(wanted.ids) % 3
-            if record.tx_id in wanted.ids or is_extra or (reverses and wanted.entry is None):
+            if record.tx_id in wanted.ids or is_extra or (reverses and not wanted.entries):
                 transfers[row] = transfer
             if reverses:
                 amount, count = returned.get(record.reverses, (0, 0))

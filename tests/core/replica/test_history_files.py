@@ -7,7 +7,7 @@ from bankd.core.ledger.commands import TransfersDone
 from bankd.core.ledger.filed import PageWanted, RowsWanted
 from bankd.core.ledger.queries import GetTransfer, ListTransfers, TransferFound, TransfersPage
 from bankd.core.raft.messages import SnapshotRef
-from bankd.core.replica import history_reads
+from bankd.core.replica import applying, history_reads
 from bankd.core.replica.core import COMPARE_TICKS
 from bankd.core.replica.effects import ReadDone
 from bankd.core.replica.events import (
@@ -108,6 +108,58 @@ def test_an_entry_waits_for_its_rows_and_all_entries_after_it_wait_too(group):
     assert group.answers["again"].details[0].repeated
     assert isinstance(group.answers["new"], TransfersDone)
     assert group.replicas[N1].digest_at(before + 2) == group.replicas[N2].digest_at(before + 2)
+
+
+def wait_behind_an_entry(group, *tx_ids):
+    """An entry for each id is committed while n1 waits for the rows of an earlier one. Then these come."""
+    for tx_id in ("t0", *tx_ids):
+        group.write(N1, f"{tx_id} again", transfer(tx_id, "a", "b", 1))
+        group.settle()
+    group.bring()
+
+
+@pytest.mark.parametrize("leader", [N1, N2])
+def test_the_rows_for_all_entries_that_wait_are_read_at_once(group, leader):  # K3
+    if leader != N1:
+        group.elect(leader)
+    for number, tx_id in enumerate(("t0", "t1", "new", "t2", "t1")):
+        group.write(leader, f"call {number}", transfer(tx_id, "a", "b", 1))
+        group.pass_ticks(leader, 2)
+        group.pass_ticks(N1, 1)
+    group.bring()
+    assert [wanted.ids for _, wanted in group.wanted] == [("t1", "t2")]
+    group.bring()
+    assert (applied(group), group.wanted) == (applied(group, N3), [])
+    assert group.replicas[N1].ledger.digest == group.replicas[N3].ledger.digest
+
+
+def test_entries_with_many_ids_in_doubt_ask_for_no_later_ones(group, monkeypatch):
+    monkeypatch.setattr(applying, "IDS_AHEAD_MAX", 1)
+    wait_behind_an_entry(group, "t1", "t2", "t3")
+    assert [wanted.ids for _, wanted in group.wanted] == [("t1", "t2")]
+    group.bring()
+    group.bring()
+    assert group.answers["t3 again"].details[0].repeated
+
+
+def test_a_damaged_file_that_a_later_entry_needs_holds_up_no_earlier_one(group):
+    wait_behind_an_entry(group, "t1", "t2")
+    group.fail()
+    assert not group.replicas[N1].is_stuck
+    group.bring()
+    assert group.answers["t1 again"].details[0].repeated
+    group.fail()
+    assert group.replicas[N1].is_stuck
+
+
+def test_rows_that_were_read_ahead_do_not_count_once_there_are_more_files(group):  # K3
+    for number in range(FILED):
+        group.submit(f"u{number}")
+    wait_behind_an_entry(group, "t1", "u0")
+    group.file()
+    while group.wanted:
+        group.bring()
+    assert group.answers["u0 again"].details[0].repeated
 
 
 def test_a_new_id_waits_for_nothing(group):
