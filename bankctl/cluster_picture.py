@@ -12,7 +12,8 @@ import attrs
 from bankctl.cluster_history import Change, History, Sample, suspicions
 from bankctl.columns import milliseconds, to_cells
 from bankctl.commands.cluster import NODES, node_row, short_id
-from bankctl.output import BOLD, GAP, RED, aligned, styled, visible, width
+from bankctl.output import BOLD, RED, styled, visible
+from bankctl.table import GAP, aligned, filled, width
 from bankd.client.results import rfc3339
 from bankd.cluster_view import ClusterView, problem_of, unfinished_change, warning_of
 from bankd.units import format_money
@@ -138,13 +139,7 @@ def clock(time_ns: int) -> str:
 
 def joined(parts: Sequence[str], room: int) -> Iterator[Line]:
     """The parts side by side, as many in a line as fit."""
-    line = ""
-    for part in map(visible, parts):
-        if line and width(line + GAP + part) > room:
-            yield Line(line)
-            line = ""
-        line += GAP + part if line else part
-    yield Line(line)
+    return map(Line, filled(map(visible, parts), room))
 
 
 def wrapped(texts: Iterable[str], room: int, style: str = "") -> Iterator[Line]:

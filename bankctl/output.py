@@ -9,22 +9,21 @@ need a block of it.
 import os
 import re
 from codecs import lookup
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum
 from io import TextIOWrapper
-from itertools import islice
+from math import inf
 from typing import BinaryIO, Final, TextIO
-from unicodedata import category, combining, east_asian_width
+from unicodedata import category
 
 import attrs
 
 from bankctl.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
 from bankctl.errors import Failure
+from bankctl.table import table_lines
 from bankd.commandline.terminal import Progress
 
-TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 COLUMNS_MIN: Final = 80
-GAP: Final = "  "
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")
@@ -209,17 +208,11 @@ class Printer:
 
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]
-        headings = [column.heading for column in columns]
-        widths = [width(heading) for heading in headings]
-        blocks = in_blocks(([*map(visible, to_cells(columns, row))] for row in rows), TABLE_BLOCK_ROWS)
-        block = next(blocks, [])
-        widen(widths, block)
-        self._line(styled(aligned(columns, headings, widths), BOLD, self.colored(self.host.stdout)))
-        while block:
-            for cells in block:
-                self._line(aligned(columns, cells, widths))
-            block = next(blocks, [])
-            widen(widths, block)
+        room = self.columns if self.host.stdout.isatty() else inf
+        lines = table_lines(columns, ([*map(visible, to_cells(columns, row))] for row in rows), room)
+        self._line(styled(next(lines), BOLD, self.colored(self.host.stdout)))
+        for line in lines:
+            self._line(line)
 
 
 def dump(value: object, stream: TextIO) -> str:
@@ -258,30 +251,3 @@ def visible_lines(text: str) -> str:
     if text.isprintable():
         return text
     return "".join(part if OWN_CONTROLS.fullmatch(part) else visible(part) for part in OWN_CONTROLS.split(text))
-
-
-def width(text: str) -> int:
-    """Columns of a terminal that the text takes."""
-    if text.isascii():
-        return len(text)
-    return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
-
-
-def widen(widths: list[int], block: list[list[str]]) -> None:
-    for cells in block:
-        widths[:] = map(max, widths, map(width, cells))
-
-
-def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> str:
-    padding = (" " * (column_width - width(cell)) for cell, column_width in zip(cells, widths, strict=True))
-    parts = (
-        pad + cell if column.kind.right else cell + pad
-        for column, cell, pad in zip(columns, cells, padding, strict=True)
-    )
-    return GAP.join(parts).rstrip()
-
-
-def in_blocks(rows: Iterable[list[str]], size: int) -> Iterator[list[list[str]]]:
-    rows = iter(rows)
-    while block := list(islice(rows, size)):
-        yield block

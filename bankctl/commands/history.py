@@ -22,16 +22,16 @@ PAGE_ROWS: Final = 1000  # the most that one ListTransfers answers
 
 HISTORY: Final = (
     Column("time", TIME),
-    Column("tx_id", EXACT_TEXT, "TX ID"),
+    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
     Column("amount", MONEY),
     Column("status", STATUS),
     Column("balance", MONEY),  # of the account, after the transfer
-    Column("memo", EXACT_TEXT),
-    Column("reference", EXACT_TEXT),
-    Column("reverses", EXACT_TEXT),
-    Column("index", INT),
+    Column("memo", EXACT_TEXT, aside=True),
+    Column("reference", EXACT_TEXT, aside=True),
+    Column("reverses", EXACT_TEXT, aside=True),
+    Column("index", INT, aside=True),
     Column("available", MONEY, in_table=False),
     Column("missing", TEXT, in_table=False),  # accounts that did not exist, with commas between
 )
@@ -42,9 +42,9 @@ STATEMENT: Final = (
     Column("other_account", EXACT_TEXT, "FROM OR TO"),
     Column("amount", MONEY),  # less than 0: the account paid
     Column("balance", MONEY),
-    Column("tx_id", EXACT_TEXT, "TX ID"),
-    Column("memo", EXACT_TEXT),
-    Column("reference", EXACT_TEXT),
+    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
+    Column("memo", EXACT_TEXT, aside=True),
+    Column("reference", EXACT_TEXT, aside=True),
     Column("reverses", EXACT_TEXT, in_table=False),
     Column("index", INT, in_table=False),
 )

@@ -7,6 +7,7 @@ import pytest
 from bankd.client.sync_driver import SyncDriver
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
+from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 
 
@@ -156,3 +157,18 @@ def test_a_history_may_take_longer_than_other_calls_unless_a_time_limit_is_given
     assert 50.0 < limits[-1] <= 60.0
     assert ask(f"{line} --timeout 9s").exit is Exit.OK
     assert 0 < limits[-1] <= 9.0
+
+
+@pytest.mark.usefixtures("paid")
+@pytest.mark.parametrize("command", ["history acct1", "statement acct1 --month 2025-11"])
+def test_in_a_narrow_terminal_ids_and_texts_stand_below_their_line(server, command):
+    def lines(columns):
+        environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1", "COLUMNS": str(columns)}
+        return bankctl(*command.split(), environ=environ, terminal=True).lines
+
+    wide, narrow = lines(200), lines(90)
+    assert any("REFERENCE" in line for line in wide)
+    assert max(map(len, narrow[1:])) <= 90
+    [below] = [line for line in narrow if "inv-7" in line]
+    assert below.startswith("  tx id: t2  reference: inv-7")
+    assert " 9.50" in narrow[narrow.index(below) - 1]

@@ -7,7 +7,8 @@ import pytest
 
 from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old
 from bankctl.errors import Failure
-from bankctl.output import TABLE_BLOCK_ROWS, Format, Host, Listing, Printer, Record
+from bankctl.output import Format, Host, Listing, Printer, Record
+from bankctl.table import TABLE_BLOCK_ROWS
 from bankd.errors import Code, Exit
 from bankd.types import AGE_UNKNOWN_MS
 from tests.bankctl.harness import Terminal

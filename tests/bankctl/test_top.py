@@ -15,8 +15,9 @@ import pytest
 from bankctl.cli import run
 from bankctl.cluster_history import History, Sample
 from bankctl.cluster_picture import ASCII_BARS, BARS, picture
-from bankctl.output import Host, width
+from bankctl.output import Host
 from bankctl.screen import ENTER, LEAVE, Screen
+from bankctl.table import width
 from bankd.cluster_view import view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.status import MemberStatus, Shortage
