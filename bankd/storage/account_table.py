@@ -67,6 +67,7 @@ class AccountColumns:
         """
         sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
         accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
+        del sides
         places = accounts.argsort(kind="stable")[np.count_nonzero(accounts == NO_ACCOUNT) :].astype(np.uint32)
         has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
         moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]

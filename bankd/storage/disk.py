@@ -12,7 +12,9 @@ Rules:
 
 import errno
 import os
+import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar
 
@@ -31,6 +33,9 @@ class DiskFile(Protocol):
 
     def pread(self, size: int, offset: int) -> bytes:
         """Return up to `size` bytes; fewer only at the end of the file."""
+
+    def read_ahead(self, size: int, offset: int) -> None:
+        """Begin to fetch bytes that will be read soon, without waiting for them. Only a hint: it raises nothing."""
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         """Write all of `data`, or raise with an unknown part of it written. Not durable by itself."""
@@ -138,6 +143,11 @@ class OsFile:
             size -= len(part)
             offset += len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
+
+    def read_ahead(self, size: int, offset: int) -> None:
+        if sys.platform == "linux":
+            with suppress(OSError):
+                os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_WILLNEED)
 
     # Every transfer needs these two, so they do without the wrapper.
 

@@ -107,15 +107,21 @@ class IdIndex:
 
     def find(self, ids: Sequence[str], end_row: int) -> list[Found]:
         """Read what is listed under each id, in the rows before `end_row`. Blocks. Raises SegmentUnusable."""
-        hashes, found = hash_ids(ids), [Found() for _ in ids]
-        segments = _not_older(self.segments, ids)
-        named = named_by([segment.filter for segment in segments], short_hashes(hashes))
-        for segment, places in zip(segments, named, strict=True):
-            if places and segment.contents.first_row < end_row:
-                listed = segment.find([hashes[place * HASH_BYTES : (place + 1) * HASH_BYTES] for place in places])
-                for place, (rows, reversals) in zip(places, listed, strict=True):
-                    found[place].rows += [row for row in rows if row < end_row]
-                    found[place].reversals.update({row: amount for row, amount in reversals if row < end_row})
+        joined, found = hash_ids(ids), [Found() for _ in ids]
+        segments = [segment for segment in _not_older(self.segments, ids) if segment.contents.first_row < end_row]
+        named = named_by([segment.filter for segment in segments], short_hashes(joined))
+        look_ups = [
+            (segment, places, [joined[place * HASH_BYTES : (place + 1) * HASH_BYTES] for place in places])
+            for segment, places in zip(segments, named, strict=True)
+            if places
+        ]
+        if sum(map(len, named)) > 1:
+            for segment, _, hashes in look_ups:
+                segment.read_ahead(hashes)
+        for segment, places, hashes in look_ups:
+            for place, (rows, reversals) in zip(places, segment.find(hashes), strict=True):
+                found[place].rows += [row for row in rows if row < end_row]
+                found[place].reversals.update({row: amount for row, amount in reversals if row < end_row})
         return found
 
     def rows_with_equal_hashes(self) -> Iterator[list[int]]:

@@ -54,6 +54,7 @@ class SegmentUnusable(Exception):
 
 class OpenFile(Protocol):
     def pread(self, size: int, offset: int) -> bytes: ...
+    def read_ahead(self, size: int, offset: int) -> None: ...
     def size(self) -> int: ...
     def close(self) -> None: ...
 
@@ -66,6 +67,9 @@ class BytesFile:
 
     def pread(self, size: int, offset: int) -> bytes:
         return self.data[offset : offset + size]
+
+    def read_ahead(self, size: int, offset: int) -> None:
+        """All of it is in memory."""
 
     def size(self) -> int:
         return len(self.data)
@@ -194,12 +198,19 @@ class Segment:
                 at += len(piece)
         self.filter = filter_
 
+    def read_ahead(self, long_hashes: Sequence[bytes]) -> None:
+        """Have the disk fetch at the same time all that `find` will read one after the other."""
+        with self._opened() as file:
+            for number in map(self._block_with, long_hashes):
+                begin = self._begin_of(number)
+                file.read_ahead(int(self._ends[number]) - begin, begin)
+
     def find(self, long_hashes: Sequence[bytes]) -> list[tuple[list[int], list[tuple[int, int]]]]:
         """Return for each hash the rows that may have its id, and the rows and amounts of the reversals of that id."""
         found = []
         with self._opened() as file:
             for hash_ in long_hashes:
-                number = self._block_of(int.from_bytes(hash_[:8], "little") * self._buckets >> 64)
+                number = self._block_with(hash_)
                 reversals, ids = _split(self._read(file, number, number + 1)[0])
                 found.append(([row for (row,) in _records(ids, hash_[:8], _ID)], _records(reversals, hash_, _REVERSAL)))
         return found
@@ -217,9 +228,15 @@ class Segment:
     def _block_of(self, bucket: int) -> int:
         return bucket + bucket // self._part_buckets
 
+    def _block_with(self, long_hash: bytes) -> int:
+        return self._block_of(int.from_bytes(long_hash[:8], "little") * self._buckets >> 64)
+
+    def _begin_of(self, block: int) -> int:
+        return int(self._ends[block - 1]) if block else 0
+
     def _read(self, file: OpenFile, first: int, behind: int) -> list[bytes]:
         """Read buckets and pieces of the filter that follow each other. Raises ValueError: one is damaged."""
-        begin = int(self._ends[first - 1]) if first else 0
+        begin = self._begin_of(first)
         ends = self._ends[first:behind].tolist()
         data = file.pread(ends[-1] - begin, begin)
         blocks = [data[low - begin : high - begin] for low, high in pairwise([begin, *ends])]

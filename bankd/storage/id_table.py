@@ -67,7 +67,7 @@ class Table:
         if len(tables) == 1:
             return tables[0]
         ids, reversals = [table.ids for table in tables], [table.reversals for table in tables]
-        return cls(_sorted(np.concatenate(ids)), _sorted(np.concatenate(reversals)))
+        return cls(_sorted(_joined(ids)), _sorted(_joined(reversals)))
 
     def part(self, number: int, parts: int) -> "Table":
         """Return the records in one of so many equal ranges of hashes. `parts` is a power of two."""
@@ -86,6 +86,11 @@ def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
     return found if first else [0, *found]
 
 
+def _joined(columns: Sequence[Records]) -> Records:
+    """As bytes: numpy would copy field by field."""
+    return np.concatenate([records.view(np.uint8) for records in columns]).view(columns[0].dtype)
+
+
 def _sorted(records: Records) -> Records:
     return records.take(records["hash"].argsort(kind="stable"))
 
@@ -97,14 +102,14 @@ class TableBuilder:
     first_row: int
     end_row: int = attrs.field(init=False, default=attrs.Factory(lambda own: own.first_row, takes_self=True))
     greatest: str = attrs.field(init=False, default="")
-    _hashes: list[bytes] = attrs.field(init=False, factory=list)
+    _hashes: list[bytes] = attrs.field(init=False, factory=list)  # short ones
     _originals: list[bytes] = attrs.field(init=False, factory=list)  # long hashes
     _reversal_rows: list[int] = attrs.field(init=False, factory=list)
     _amounts: list[int] = attrs.field(init=False, factory=list)
 
     def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
         """Add the ids of the next rows. 512 take some 0.5 ms. `rows`: all of them, if they may be reversals."""
-        self._hashes.append(self._hash(ids))
+        self._hashes.append(short_hashes(self._hash(ids)).tobytes())
         if rows is not None and rows.reverses:
             places = [place for place in rows.reverses if rows.statuses[place] == _OK]
             self._originals.append(self._hash([rows.reverses[place] for place in places]))
@@ -120,7 +125,8 @@ class TableBuilder:
     def table(self) -> Table:
         """Sort; some 30 ms for a file."""
         ids = np.empty(self.end_row - self.first_row, ID)
-        ids["hash"], ids["row"] = short_hashes(b"".join(self._hashes)), np.arange(self.first_row, self.end_row)
+        ids["hash"] = np.frombuffer(b"".join(self._hashes), "<u8")
+        ids["row"] = np.arange(self.first_row, self.end_row)
         reversals, halves = np.empty(len(self._amounts), REVERSAL), np.frombuffer(b"".join(self._originals), "<u8")
         reversals["hash"], reversals["second_half"] = halves[::2], halves[1::2]
         reversals["row"], reversals["amount"] = self._reversal_rows, self._amounts

@@ -57,6 +57,9 @@ class FilePart:
     def size(self) -> int:
         return max(0, min(self._size_bytes, self._file.size() - self._begin))
 
+    def read_ahead(self, size: int, offset: int) -> None:
+        """It is read in order."""
+
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         raise AssertionError("a part of a file is only read")
 

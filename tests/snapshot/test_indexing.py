@@ -2,6 +2,7 @@
 
 import random
 from array import array
+from contextlib import closing
 
 import attrs
 import numpy as np
@@ -174,6 +175,17 @@ def test_new_ids_are_seldom_in_doubt_and_never_found():
     assert len(index.in_doubt(new)) < 10
     assert list(index.in_doubt(new)) == [id_ for id_ in new if index.in_doubt([id_])]
     assert not any(found.rows for found in index.find(new, 7 * ROWS))
+
+
+def test_all_buckets_of_a_look_up_are_asked_for_before_the_first_is_read(monkeypatch):
+    history = History()
+    index, calls = history.grow(3), []
+    with closing(history.store.open_segment(history.store.segment_names()[0])) as opened:
+        file, pread = type(opened), type(opened).pread
+    monkeypatch.setattr(file, "read_ahead", lambda _, *where: calls.append(("ahead", where)))
+    monkeypatch.setattr(file, "pread", lambda own, *where: calls.append(("read", where)) or pread(own, *where))
+    index.find([history.ids[0], history.ids[1], history.ids[-1]], 3 * ROWS)
+    assert calls == [(kind, where) for kind in ("ahead", "read") for _, where in calls[:3]]
 
 
 def test_rows_that_a_ledger_still_has_in_memory_are_not_found():

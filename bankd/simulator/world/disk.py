@@ -65,6 +65,9 @@ class SimFile:
             raise DiskFailed(f"{self.path}: pread failed: Bad file descriptor")
         return bytes(self._inode.current[offset : offset + size])
 
+    def read_ahead(self, size: int, offset: int) -> None:
+        """Reading takes no time here."""
+
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         disk, inode = self._disk, self._inode
         try:
