@@ -20,14 +20,14 @@ from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
 from bankd.core.ledger.queries import BalanceFound, GetBalance
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
-from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, GetBalanceResponse, TransferRequest
+from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, TransferRequest
 from bankd.types import OPENING_ACCOUNT, AccountId, TransferStatus, TxId
 from bankd.wire.client_codec import decode_submit_transfers
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.frequent_calls import encode_latest_balance
 from bankd.wire.methods import Method
 from bankd.wire.requests import Write
-from bankd.wire.responses import encode_response
+from bankd.wire.responses import encode_balance, encode_response
 
 BUNDLED: Final = frozenset({Method.TRANSFER, Method.GET_BALANCE})
 BUNDLED_BYTES_MAX: Final = 1024  # of one call's request: the longest ids and texts fit in
@@ -112,8 +112,6 @@ def _balances(replica: Replica, accounts: Sequence[AccountId], _body: bytes) -> 
     """Called in the turn that answers the shared read, so from the same state."""
     ledger = replica.ledger
     return [
-        GetBalanceResponse(balance=found.balance, index=ledger.applied_index).SerializeToString()
-        if isinstance(found, BalanceFound)
-        else None
+        encode_balance(found.balance, ledger.applied_index) if isinstance(found, BalanceFound) else None
         for found in map(ledger.read, map(GetBalance, accounts))
     ]

@@ -3,12 +3,13 @@
 grpcio serves each call through several threads, which wake each other for each of its steps. Under Python's lock that takes 0.5 to 0.9 ms of
 processor time for a call that does nothing, and 0.1 ms here (bench/grpc_load). A ledger answers in 2 ms, so this decides what a caller sees.
 
-    server.py      listens, waits for all connections in one task, and ends them gracefully
-    transport.py   one connection: its socket, TLS, and what the kernel has no room for yet
-    connection.py  HTTP/2 (RFC 9113), without I/O
-    calls.py       gRPC: messages, metadata, statuses
-    reader.py      cuts what arrives into frames, and decodes header fields
-    frames.py      how frames and header fields are written
+    server.py         listens, waits for all connections in one task, and ends them gracefully
+    transport.py      one connection: its socket, TLS, and what the kernel has no room for yet
+    connection.py     HTTP/2 (RFC 9113), without I/O
+    calls.py          gRPC: messages, metadata, statuses
+    reader.py         cuts what arrives into frames
+    header_fields.py  decodes header fields
+    frames.py         how frames and header fields are written
 
 Calls are answered by callbacks, not tasks: a handler gets a call and its message, and answers then or later.
 """

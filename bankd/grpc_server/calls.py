@@ -19,11 +19,10 @@ import attrs
 from bankd.errors import Code
 from bankd.grpc_server.connection import FIELDS_BYTES_MAX, Http2Connection, Stream
 from bankd.grpc_server.frames import encode_fields
-from bankd.grpc_server.reader import Fields
+from bankd.grpc_server.header_fields import FIELD_EXTRA_BYTES, Fields
 
 PREFIX_BYTES: Final = 5  # of a message: whether it is compressed, and its length
 TIMEOUT_CHARS_MAX: Final = 9
-FIELD_EXTRA_BYTES: Final = 32  # that a header field counts beyond its name and value (RFC 9113, 6.5.2)
 CALL_BYTES: Final = 1024  # of memory for an open call, without what its client sends
 FIELDS_MEMORY: Final = 4  # times the size of header fields, at most: each is several objects
 OPEN_BYTES_MAX: Final = 256 * 2**20  # of memory for all open calls: metadata, and requests that have not arrived whole
@@ -176,7 +175,8 @@ class Call(Stream):
     def _ended(self, code: Code) -> None:
         """The client may still cancel it while the answer waits for room: nothing comes of that."""
         on_end, self.on_cancel, self.on_end = self.on_end, None, None
-        self._forget_request()
+        if self.fields:
+            self._forget_request()
         if on_end is not None:
             on_end(code)
 
@@ -314,12 +314,13 @@ class Call(Stream):
         self._count(-self._open_bytes)
 
     def _count(self, more: int) -> None:
-        by_host = self._service.open_by_host
+        service = self._service
         self._open_bytes += more
-        self._service.open_bytes += more
-        by_host[self.host] += more
-        if not by_host[self.host]:
-            del by_host[self.host]
+        service.open_bytes += more
+        if of_host := service.open_by_host[self.host] + more:
+            service.open_by_host[self.host] = of_host
+        else:
+            del service.open_by_host[self.host]
 
 
 def _framed(message: bytes) -> bytes:

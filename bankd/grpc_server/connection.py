@@ -37,6 +37,7 @@ from bankd.grpc_server.frames import (
     WINDOW_BYTES_DEFAULT,
     WINDOW_BYTES_MAX,
     WINDOW_UPDATE,
+    Broken,
     ErrorCode,
     Setting,
     encode_frame,
@@ -45,7 +46,8 @@ from bankd.grpc_server.frames import (
     encode_settings,
     encode_window_update,
 )
-from bankd.grpc_server.reader import Broken, Fields, FrameReader, without_padding
+from bankd.grpc_server.header_fields import FieldDecoder, Fields
+from bankd.grpc_server.reader import FrameReader, without_padding
 
 STREAMS_MAX: Final = 20_000
 STREAM_WINDOW_BYTES: Final = 4 * 2**20
@@ -144,6 +146,7 @@ class Http2Connection:
         self._make_stream = make_stream
         self._on_output = on_output
         self._reader = FrameReader()
+        self._decoder = FieldDecoder()
         self._greeting = _GREETING  # the first thing that is sent, once the client has shown that it speaks HTTP/2
         self._pong = b""  # the answer to a BANDWIDTH_PING, which waits
         self._bytes_until_pong = 0
@@ -368,7 +371,12 @@ class Http2Connection:
             return
         try:
             for kind, flags, number, body in self._reader.read(data):
-                self._take(kind, flags, number, body)
+                if kind == HEADERS:
+                    self._take_fields(flags, number, self._decoder.decode(body))
+                elif kind == DATA:
+                    self._take_data(flags, number, body)
+                else:
+                    self._take_other(kind, flags, number, body)
                 if self.finished:
                     return
             if self._window_grew:
@@ -376,12 +384,8 @@ class Http2Connection:
         except Broken as broken:
             self._fail(broken.code, str(broken))
 
-    def _take(self, kind: int, flags: int, number: int, body: bytes) -> None:
-        if kind == HEADERS:
-            self._take_fields(flags, number, self._reader.decode(body))
-        elif kind == DATA:
-            self._take_data(flags, number, body)
-        elif kind == WINDOW_UPDATE:
+    def _take_other(self, kind: int, flags: int, number: int, body: bytes) -> None:
+        if kind == WINDOW_UPDATE:
             self._take_window_update(number, body)
         elif kind == RST_STREAM:
             self._take_reset(number, body)

@@ -59,6 +59,14 @@ class ErrorCode(IntEnum):
     COMPRESSION_ERROR = 9
 
 
+class Broken(Exception):
+    """The client broke the protocol."""
+
+    def __init__(self, code: ErrorCode, why: str) -> None:
+        super().__init__(why)
+        self.code = code
+
+
 _ENCODER: Final = Encoder()
 
 

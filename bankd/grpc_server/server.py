@@ -187,7 +187,7 @@ class GrpcServer:
         tls = None if listener.tls_context is None else TlsSession(listener.tls_context(), dials=False)
         is_readable = tls is None and not is_loopback(join_address(host, 1))
         http2 = Http2Connection(
-            partial(Call, service=self._service, is_readable=is_readable, host=host),
+            lambda own, number: Call(own, number, self._service, is_readable, host),
             lambda: self._has_output(connection),
         )
         connection = Transport(

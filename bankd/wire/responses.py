@@ -103,7 +103,7 @@ def encode_response(
         case AccountCreated():
             return _account_created(result)
         case BalanceFound(balance=balance):
-            return bank_pb2.GetBalanceResponse(balance=balance, index=index, age_ms=age_ms).SerializeToString()
+            return encode_balance(balance, index, age_ms)
         case TransferFound(record=transfer):
             return _transfer_status(transfer, index, age_ms)
         case AccountFound(record=account):
@@ -141,6 +141,10 @@ def encode_response(
             return _malformed()
         case _:
             assert_never(result)
+
+
+def encode_balance(balance: int, index: int, age_ms: int = 0) -> bytes:
+    return bank_pb2.GetBalanceResponse(balance=balance, index=index, age_ms=age_ms).SerializeToString()
 
 
 def _account_created(created: AccountCreated) -> bytes:
