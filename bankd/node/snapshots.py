@@ -13,10 +13,11 @@ from typing import Final
 import trio
 
 from bankd.node.sender import AutoResetEvent
-from bankd.snapshot.jobs import JobQueue, Work, next_step
+from bankd.snapshot.jobs import JobQueue, Work, next_step, rest
 
 REST_S: Final = 0.002  # after each slice
 URGENT_REST_S: Final = 0.0005
+LONG_REST_S: Final = 0.02  # some five times as long as a step of a merge
 
 Block = Callable[[Callable[[], None]], Awaitable[None]]
 
@@ -45,8 +46,8 @@ async def _do(work: Work[None], block: Block, rest_s: float) -> None:
         except StopIteration:
             return
         error = None
-        if step is None:
-            await trio.sleep(rest_s)
+        if step is None or step is rest:
+            await trio.sleep(rest_s if step is None else LONG_REST_S)
             continue
         try:
             await block(step)

@@ -158,14 +158,11 @@ class Indexer:
             for group in merges([*following]):
                 if is_new and len(group) > 1:
                     with suppress(DiskFull, SegmentUnusable):
-                        group = [(yield from self._merge(group, draft_name))]
+                        draft = yield from self._begin_merge(group, draft_name)
+                        group = [(yield from draft.finish())]
                 merged += group
         yield from blocking(partial(_load_filters, merged))
         return merged
-
-    def _merge(self, segments: Sequence[Segment], draft_name: str) -> Work[Segment]:
-        draft = yield from self._begin_merge(segments, draft_name)
-        return (yield from draft.finish())
 
     def _begin_merge(self, segments: Sequence[Segment], draft_name: str) -> Work[SegmentDraft]:
         """Raises as a draft does. It does not begin if it would take the room that writes need: it would be tried again and again."""
@@ -210,7 +207,9 @@ class Indexer:
         if last - group[0].contents.files[0].number + 1 >= LONG_MERGE_FILES_MIN:
             short = [one for one in group if last - one.contents.files[0].number < LONG_MERGE_FILES_MIN // 2]
         if len(short) > 1:
-            merged = yield from self._merge(short, _TIDYING)
+            draft = yield from self._begin_merge(short, _TIDYING)
+            yield from draft.write(len(draft.contents.files))
+            merged = yield from draft.finish()
             yield from blocking(partial(_replace, index, short, [merged]))
             group = [*group[: -len(short)], merged]
         if len(group) > 1 and self._long_merge is None:

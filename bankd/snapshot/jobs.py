@@ -32,6 +32,10 @@ class SnapshotEvent(Enum):
     NOT_RECEIVED = "snapshot_not_received"
 
 
+def rest() -> None:
+    """A step of work that has time: in its place a node makes a long pause."""
+
+
 def blocking(call: Callable[[], T]) -> Work[T]:
     """Let the driver make a call that may block. Returns its result, or raises its exception."""
     results: list[T] = []

@@ -7,7 +7,7 @@ from typing import TypeVar
 import attrs
 
 from bankd.errors import DiskFailed
-from bankd.snapshot.jobs import Work, blocking
+from bankd.snapshot.jobs import Work, blocking, rest
 from bankd.storage.history_store import HistoryStore
 from bankd.storage.id_index import filter_bits
 from bankd.storage.id_segment import Contents, Segment, SegmentUnusable, Source, encode_segment, parts_of
@@ -40,19 +40,27 @@ class SegmentDraft:
         return not self._parts_left
 
     def write(self, files: int) -> Work[None]:
-        """Write about as many more ids as so many history files have, a part in each step."""
+        """Write about as many more ids as so many history files have, with a rest after each part.
+
+        All nodes merge at the same time. Without rests, that would show in the time that calls take.
+        """
         parts = -(-parts_of(self.contents.records) * files // len(self.contents.files))
         for _ in range(min(parts, self._parts_left)):
-            yield from self._attempt(self._append_next)
-            self._parts_left -= 1
+            yield from self._write_part()
+            yield rest
 
     def finish(self) -> Work[Segment]:
-        """Write what is left, and give the segment its name."""
-        yield from self.write(len(self.contents.files))
+        """Write what is left without a rest, and give the segment its name."""
+        while self._parts_left:
+            yield from self._write_part()
         return (yield from self._attempt(self._publish))
 
     def abandon(self) -> Work[None]:
         yield from blocking(self._file.abandon)
+
+    def _write_part(self) -> Work[None]:
+        yield from self._attempt(self._append_next)
+        self._parts_left -= 1
 
     def _attempt(self, call: Callable[[], T]) -> Work[T]:
         try:

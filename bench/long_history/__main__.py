@@ -31,7 +31,7 @@ from tests.compatibility.program import unpack
 
 MILLION: Final = 1_000_000
 BATCH_TURNS: Final = [FILE_ROWS // 8] * 64  # the transfers of each, for each kind of ids
-SINGLE_TURNS: Final = [FILE_ROWS // 32] * 96
+SINGLE_TURNS: Final = [FILE_ROWS // 32] * 192
 WAKE_S: Final = 0.02  # for nodes that were suspended
 
 Rows = list[list[str]]

@@ -12,7 +12,7 @@ from bankd.core.ledger.state_blocks import EntryRows, TransferRows
 from bankd.errors import DiskFull
 from bankd.snapshot import indexing
 from bankd.snapshot.indexing import Indexer
-from bankd.snapshot.jobs import next_step, run_blocking
+from bankd.snapshot.jobs import next_step, rest, run_blocking
 from bankd.storage import id_segment
 from bankd.storage.history_format import file_name
 from bankd.storage.history_store import HistoryStore
@@ -121,6 +121,19 @@ def test_the_share_of_long_merges_grows_with_the_history(monkeypatch):
     for _ in range(160):
         history.grow()
     assert history.segments()[0] == (0, 127)
+
+
+def test_only_merges_that_nothing_waits_for_rest():
+    def rests(work):
+        return sum([step is rest or (step or int)() or 0 for step in work])
+
+    history = History()
+    history.grow()
+    history.write()
+    assert rests(history.indexer.add(history.files)) == 0
+    assert rests(history.indexer.tidy(history.files)) > 1
+    history.store.delete_segments(history.store.segment_names())
+    assert rests(history.restarted().indexer.add(history.files)) == 0
 
 
 def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
