@@ -240,6 +240,7 @@ class AioDriver:
     def cancel(self, pendings: Iterable[Pending[T]]) -> None:
         now = anyio.current_time()  # the client may have been closed meanwhile
         for pending in pendings:
+            pending.event = None
             self._core.cancel(pending, now)
         self.flush()
 
@@ -429,5 +430,6 @@ class AioDriver:
 
 def _wake(finished: Iterable[AnyPending]) -> None:
     for pending in finished:
-        if pending.event is not None:
-            pending.event.set()
+        event, pending.event = pending.event, None  # that of a gateway leads back to the call, which would be a cycle
+        if event is not None:
+            event.set()

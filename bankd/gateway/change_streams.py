@@ -51,7 +51,7 @@ class ChangeStreams:
 
         def end(_code: Code) -> None:
             self._places.give_back(caller)
-            stream.forget()
+            stream.end()
 
         call.on_end = end
         stream.ask(wait_ms=0)  # the caller learns the position immediately
@@ -82,6 +82,11 @@ class _Stream:
         body = self._request.SerializeToString()
         self.forget = self._bank.begin(Method.LIST_CHANGES, body, timeout_s, self._take, self._token, self._call.host)
         self._flush()
+
+    def end(self) -> None:
+        """Both lead back to this stream, which would be a cycle."""
+        forget, self.forget, self._call.on_taken = self.forget, nothing, None
+        forget()
 
     def _take(self, answer: bytes | Refusal) -> None:
         self.forget = nothing

@@ -19,7 +19,7 @@ from bankd.auth.callers import TOKEN_START
 from bankd.auth.roles import UNAUTHENTICATED
 from bankd.errors import Code, Refusal
 from bankd.gateway.errors import to_grpc
-from bankd.gateway.service import Answer, Forget, our_fault
+from bankd.gateway.service import Answer, Forget, nothing, our_fault
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.http.histogram import Histogram
@@ -116,7 +116,7 @@ class RpcHandlers:
         waiting = _Waiting(in_flight, caller, len(body), partial(self._answer, method, call, began_s))
         call.on_cancel = waiting.cancel
         try:
-            waiting.forget = self.bank.begin(method, body, timeout_s(call.timeout_s), waiting.answer, token, call.host)
+            waiting.began(self.bank.begin(method, body, timeout_s(call.timeout_s), waiting.answer, token, call.host))
         except Exception:
             waiting.answer(our_fault())
 
@@ -138,12 +138,15 @@ class RpcHandlers:
 
 
 class _Waiting:
-    """The place that a call has until it is answered, or its caller waits no more."""
+    """The place that a call has until it is answered, or its caller waits no more.
 
-    __slots__ = ("_body_bytes", "_caller", "_in_flight", "_pass_on", "forget")
+    `_forget` leads back to this object, and is kept only so long. Otherwise the request would wait for the garbage collector.
+    """
+
+    __slots__ = ("_body_bytes", "_caller", "_forget", "_in_flight", "_pass_on")
 
     def __init__(self, in_flight: _InFlight, caller: str, body_bytes: int, pass_on: Answer) -> None:
-        self.forget: Forget | None = None
+        self._forget: Forget = nothing
         self._in_flight = in_flight
         self._caller = caller
         self._body_bytes = body_bytes
@@ -152,18 +155,23 @@ class _Waiting:
         in_flight.calls += 1
         in_flight.held_bytes += body_bytes
 
+    def began(self, forget: Forget) -> None:
+        if self._pass_on is not None:
+            self._forget = forget
+
     def answer(self, answer: bytes | Refusal) -> None:
         pass_on = self._end()
         if pass_on is not None:
             pass_on(answer)
 
     def cancel(self) -> None:
-        if self._end() is not None and self.forget is not None:
-            self.forget()
+        forget = self._forget
+        if self._end() is not None:
+            forget()
 
     def _end(self) -> Answer | None:
         """Give the place back, the first time."""
-        pass_on, self._pass_on = self._pass_on, None
+        pass_on, self._pass_on, self._forget = self._pass_on, None, nothing
         if pass_on is not None:
             self._in_flight.places.give_back(self._caller)
             self._in_flight.calls -= 1

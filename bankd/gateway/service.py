@@ -134,7 +134,7 @@ class _Waiter:
             answer = self._read()
         except BankError as error:
             self._note_error(error)
-            answer = to_refusal(error)
+            answer = to_refusal(error.with_traceback(None))  # the call has the error, and its frames have the call
         except Exception:
             answer = our_fault()
         self._answer(answer)

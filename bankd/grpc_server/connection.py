@@ -234,6 +234,7 @@ class Http2Connection:
         """The connection is closed, so the client waits for no answer."""
         streams, self.streams = self.streams, {}
         self.finished = True
+        self._on_output = lambda: None  # it leads back here: all buffers would wait for the garbage collector
         for stream in streams.values():
             stream.closed = True
             stream.release()

@@ -139,7 +139,8 @@ class Transport:
         self._selector.unregister(self._socket)
         self._socket.close()
         self._count_held()
-        self._on_closed()
+        on_closed, self._on_closed = self._on_closed, lambda: None  # it leads back here, which would be a cycle
+        on_closed()
         self.http2.lose()  # last: what the calls do then may fail
 
     def _attempt(self, work: Work) -> None:
