@@ -20,8 +20,6 @@ Value = str | int | float | bool | Labels | None  # None: not known, or it does 
 Row = Mapping[str, Value]  # by column key
 JsonValue = str | int | float | bool | dict[str, str]
 
-UNKNOWN: Final = "-"  # in a cell for people
-
 # What spreadsheets calculate, some also in full width. They leave @opening alone, and run @SUM(1).
 _CALCULATED: Final = r"(?:[=+\-\t\r\uFF1D\uFF0B\uFF0D]|[@\uFF20][^(\uFF08]*[(\uFF08])"
 FORMULA: Final = re.compile(rf"'*{_CALCULATED}")
@@ -137,7 +135,7 @@ def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:
 
 def to_cells(columns: Sequence[Column], row: Row) -> list[str]:
     """What people read; what is not known is a dash."""
-    return [column.kind.cell(v) if (v := row.get(column.key)) is not None else UNKNOWN for column in columns]
+    return [column.kind.cell(v) if (v := row.get(column.key)) is not None else "-" for column in columns]
 
 
 def to_csv(columns: Sequence[Column], row: Row) -> list[str]:

@@ -209,7 +209,7 @@ class Printer:
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]
         room = self.columns if self.host.stdout.isatty() else inf
-        lines = table_lines(columns, ([*map(visible, to_cells(columns, row))] for row in rows), room)
+        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), room)
         self._line(styled(next(lines), BOLD, self.colored(self.host.stdout)))
         for line in lines:
             self._line(line)

@@ -5,13 +5,15 @@ from itertools import compress, islice
 from typing import Final
 from unicodedata import combining, east_asian_width
 
-from bankctl.columns import UNKNOWN, Column
+from bankctl.columns import Column, Row
 
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "
 
+Shown = tuple[Row, list[str]]  # a row and its cells
 
-def table_lines(columns: Sequence[Column], rows: Iterable[list[str]], room: float) -> Iterator[str]:
+
+def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -> Iterator[str]:
     """Yield the headings, and then the rows. If the first block is wider than `room`, the columns that are `aside` stand below each row."""
     headings = [column.heading for column in columns]
     widths = [width(heading) for heading in headings]
@@ -26,12 +28,14 @@ def table_lines(columns: Sequence[Column], rows: Iterable[list[str]], room: floa
 
     yield line(headings)
     while block:
-        for cells in block:
+        for row, cells in block:
             yield line(cells)
-            if not fits:
-                aside = [(column, cell) for column, cell in zip(columns, cells, strict=True) if column.aside]
-                named = [f"{column.heading.lower()}: {cell}" for column, cell in aside if cell != UNKNOWN]
-                yield from [GAP + some for some in filled(named, room - len(GAP))]
+            named = [
+                f"{column.heading.lower()}: {_quoted(cell)}"
+                for column, cell, has_stayed in zip(columns, cells, stays, strict=True)
+                if not has_stayed and row.get(column.key) is not None
+            ]
+            yield from [GAP + some for some in filled(named, room - len(GAP))]
         block = next(blocks, [])
         _widen(widths, block)
 
@@ -64,12 +68,17 @@ def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> s
     return GAP.join(parts).rstrip()
 
 
-def _widen(widths: list[int], block: list[list[str]]) -> None:
-    for cells in block:
+def _quoted(cell: str) -> str:
+    """Otherwise a memo could pass for a memo and a reference."""
+    return '"' + cell.replace('"', '""') + '"' if '"' in cell or cell.split() != [cell] else cell
+
+
+def _widen(widths: list[int], block: list[Shown]) -> None:
+    for _, cells in block:
         widths[:] = map(max, widths, map(width, cells))
 
 
-def _in_blocks(rows: Iterable[list[str]], size: int) -> Iterator[list[list[str]]]:
+def _in_blocks(rows: Iterable[Shown], size: int) -> Iterator[list[Shown]]:
     rows = iter(rows)
     while block := list(islice(rows, size)):
         yield block

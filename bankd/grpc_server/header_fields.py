@@ -17,7 +17,7 @@ from bankd.grpc_server.frames import Broken, ErrorCode
 Field = tuple[bytes, bytes]
 Fields = Sequence[Field]
 
-BLOCK_BYTES_MAX: Final = 64 * 2**10  # of the fields of one call, encoded or not
+BLOCK_BYTES_MAX: Final = 64 * 2**10  # of an encoded block, and of the decoded fields after those of ALL_FROM_TABLE
 TABLE_BYTES_MAX: Final = 4096  # the default of HTTP/2, which this server keeps
 FIELD_EXTRA_BYTES: Final = 32  # that a field counts beyond its name and value (4.1)
 
@@ -31,7 +31,7 @@ HUFFMAN: Final = 0x80  # of a text, with its length
 # Most blocks begin with fields of the table. Each is INDEXED plus its index, in one byte or as the sum of two (5.1).
 LONG_INDEX: Final = 0xFF  # the first of two
 FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
-ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)  # so many need no look at their size
+ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)  # each has at most TABLE_BYTES_MAX
 
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")

@@ -31,7 +31,7 @@ class FrameReader:
         self._block: tuple[int, int, bytearray] | None = (
             None  # a HEADERS frame that goes on: its flags, stream and body
         )
-        self.held_bytes = 0  # of both
+        self.held_bytes = 0  # of a frame, and of header fields, that have not arrived whole
 
     def read(self, data: bytes) -> Iterator[Frame]:
         """Whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""

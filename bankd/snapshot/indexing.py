@@ -269,9 +269,9 @@ class Indexer:
 
 
 def _share_files(files: int) -> int:
-    """Return how many files a long merge does for each new one: one more than it takes to keep up.
+    """Return how many files' ids are merged for each new file: one more than it takes to keep up.
 
-    Of the merges that are due, every second one of each size becomes a part of a longer one. So keeping up takes half a file for each long size.
+    Long merges make segments of 32 files, of 64, and so on. Half of all ids pass through each of these sizes; the others skip it.
     """
     sizes = (files // LONG_MERGE_FILES_MIN).bit_length()
     return max(-(-sizes // 2) + 1, SHARE_FILES_MIN)

@@ -33,7 +33,7 @@ class SnapshotEvent(Enum):
 
 
 def rest() -> None:
-    """A step of work that has time: in its place a node makes a long pause."""
+    """A step that does nothing, for work that is in no hurry. A node makes a long pause in its place."""
 
 
 def blocking(call: Callable[[], T]) -> Work[T]:

@@ -11,7 +11,7 @@ is written again at most once for each doubling of the history, and there are as
 One thread changes the list of segments, and reads them. The event loop calls `in_doubt` at the same time. That is safe, because the list is replaced
 as a whole.
 
-Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and 1.6 to 2 beyond 30 million (`filter_bits`).
+Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and less than 2 beyond 45 million (`filter_bits`).
 """
 
 from collections.abc import Iterator, Sequence

@@ -172,3 +172,11 @@ def test_in_a_narrow_terminal_ids_and_texts_stand_below_their_line(server, comma
     [below] = [line for line in narrow if "inv-7" in line]
     assert below.startswith("  tx id: t2  reference: inv-7")
     assert " 9.50" in narrow[narrow.index(below) - 1]
+
+
+@pytest.mark.parametrize(("memo", "shown"), [('a"  reference: 7', '"a""  reference: 7"'), ("-", "-")])
+def test_a_memo_below_its_line_passes_for_no_other_text(server, memo, shown):
+    environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1"}
+    bankctl("transfer", "acct1", "acct2", "1.00", "--tx-id", "t", f"--memo={memo}", environ=environ)
+    below = bankctl("history", environ=environ, terminal=True).lines[-1]
+    assert below.startswith(f"  tx id: t  memo: {shown}  index: ")

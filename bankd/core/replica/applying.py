@@ -99,7 +99,7 @@ class Applier:
         self.ledger = ledger
         self.backlog.clear()
         self.wanted: RowsWanted | None = None  # the first entry of the backlog needs them
-        self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog that were looked at for that
+        self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog whose ids are known already
         self._alone_before = 0  # entries before this index ask for their own rows only
         self._rows_supplied = 0
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
