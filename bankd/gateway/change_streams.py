@@ -84,7 +84,7 @@ class _Stream:
         self._flush()
 
     def end(self) -> None:
-        """Both lead back to this stream, which would be a cycle."""
+        """End the call to the node. `forget` and `on_taken` lead back to this stream, and would leave a cycle."""
         forget, self.forget, self._call.on_taken = self.forget, nothing, None
         forget()
 

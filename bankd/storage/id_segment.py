@@ -36,7 +36,7 @@ from bankd.storage.id_table import ID, REVERSAL, UUID_LETTERS, Table, edges
 
 FORMAT: Final = 8  # another number: a file of another build, which is made again
 BUCKET_RECORDS_MIN: Final = 256
-# With 512, the arrays of a part were too large for the allocator to keep, and a merge spent its time on page faults.
+# The allocator does not keep the arrays of larger parts, and a merge would spend its time on page faults.
 PART_BUCKETS: Final = 128
 
 # format, files, first row, end row, records, buckets, blocks of the filter, the greatest UUIDv7 (zeros: none)
