@@ -30,6 +30,7 @@ MAY_IMPORT = {
     "wire": VALUES | CORE | {"pb"},
     "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "pb"},
     "textfile": frozenset(),
+    "selector": frozenset(),
     "service_manager": frozenset(),
     "tls": VALUES,
     "auth": VALUES | {"core.ledger", "wire.methods"},
@@ -40,9 +41,21 @@ MAY_IMPORT = {
     "snapshot": VALUES | CORE | {"config", "wire", "storage"},
     "node": VALUES
     | CORE
-    | {"auth", "cluster_view", "config", "http", "service_manager", "snapshot", "tls", "tracing", "wire", "storage"},
+    | {
+        "auth",
+        "cluster_view",
+        "config",
+        "http",
+        "selector",
+        "service_manager",
+        "snapshot",
+        "tls",
+        "tracing",
+        "wire",
+        "storage",
+    },
     "client": VALUES | {"core.ledger", "tls", "tracing", "wire"},
-    "grpc_server": frozenset({"address", "errors", "tls"}),
+    "grpc_server": frozenset({"address", "errors", "selector", "tls"}),
     "gateway": VALUES
     | {
         "auth",

@@ -25,6 +25,7 @@ simulator can run old and new nodes together: a node with `version_max` 1 behave
 """
 
 from collections.abc import Mapping
+from functools import cache
 from typing import Final, NamedTuple
 
 CLUSTER_VERSION_FIRST: Final = 1  # all formats of bank-cluster 0.1.0
@@ -53,7 +54,7 @@ FILED_REQUESTS_SINCE: Final = 6  # so are the oldest requests to open an account
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
 
 
-class Versions(NamedTuple):  # made for each write
+class Versions(NamedTuple):
     """The cluster version that a leader writes into its entries, and the newest one that its program reads."""
 
     now: int
@@ -61,6 +62,12 @@ class Versions(NamedTuple):  # made for each write
 
 
 NEWEST_VERSIONS: Final = Versions(CLUSTER_VERSION_NEWEST, CLUSTER_VERSION_NEWEST)
+
+
+@cache
+def versions_under(configured: int, version_max: int) -> Versions:
+    """Return the versions of a program that reads up to `version_max`, under a configuration of this version."""
+    return Versions(min(configured, version_max), version_max)
 
 
 def later_fields(version: int) -> dict[str, int]:

@@ -17,7 +17,6 @@ import attrs
 from google.protobuf.message import DecodeError
 
 from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
-from bankd.core.ledger.queries import BalanceFound, GetBalance
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
 from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, TransferRequest
@@ -36,6 +35,7 @@ BUNDLE_CALLS_MAX: Final = 256  # they take a few milliseconds
 BALANCES_WAITING_MAX: Final = 512
 
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", "memo", "reference", "reverses")
+_ACCOUNT: Final = attrgetter("account.id")
 _ANY_BALANCE: Final = encode_latest_balance(OPENING_ACCOUNT)  # every bank has this account
 
 Part = bytes | Refusal | None  # the answer to one call. None: it has had no effect, and must ask alone
@@ -103,15 +103,14 @@ def _answer_to(row: int, tx_id: TxId, done: TransfersDone) -> bytes | Refusal:
 
 def _of_balances(bodies: Sequence[bytes], replica: Replica) -> Bundle | None:
     requests = list(map(GetBalanceRequest.FromString, bodies))
-    has = [request.read.mode == LINEARIZABLE for request in requests]
-    accounts = [AccountId(request.account.id) for request in compress(requests, has)]
+    has = [not request.HasField("read") or request.read.mode == LINEARIZABLE for request in requests]
+    accounts = list(map(_ACCOUNT, compress(requests, has)))
     return Bundle(has, Method.GET_BALANCE, _ANY_BALANCE, partial(_balances, replica, accounts)) if accounts else None
 
 
 def _balances(replica: Replica, accounts: Sequence[AccountId], _body: bytes) -> list[Part]:
     """Called in the turn that answers the shared read, so from the same state."""
-    ledger = replica.ledger
+    index = replica.ledger.applied_index
     return [
-        encode_balance(found.balance, ledger.applied_index) if isinstance(found, BalanceFound) else None
-        for found in map(ledger.read, map(GetBalance, accounts))
+        None if balance is None else encode_balance(balance, index) for balance in replica.ledger.balances(accounts)
     ]

@@ -5,11 +5,13 @@ The node handles its calls as those of any connection, by the same rights and li
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import compress
+from operator import attrgetter, not_
+from typing import Final
 
 import trio
 
 from bankd.core.replica import refusals
-from bankd.errors import ProtocolError
+from bankd.errors import ProtocolError, Refusal
 from bankd.gateway.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
 from bankd.gateway.node_call import Call
 from bankd.node.access import PresentRights
@@ -18,12 +20,15 @@ from bankd.node.forwarding import CallCount
 from bankd.node.node import Node
 from bankd.node.sender import FrameSender
 from bankd.node.transport import Transport
-from bankd.wire.frames import Frame, FrameDecoder, FrameKind
+from bankd.wire.frames import REQUEST, RESPONSE, Frame, FrameDecoder, FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 
 NodeAnswer = tuple[int, Part]  # with the number of its call
 Take = Callable[[Iterable[NodeAnswer]], None]
+
+_NUMBER: Final = attrgetter("number")
+_DEADLINE: Final = attrgetter("deadline_s")
 
 
 class CallerConnection(Connection):
@@ -32,6 +37,7 @@ class CallerConnection(Connection):
     def __init__(self, node: Node, name: str, rights: PresentRights | None, take: Take, balances: CallCount) -> None:
         """`balances` counts those that wait in the bundles of all callers."""
         self._answers = _Answers(take, name, balances)
+        self._clock = trio.lowlevel.current_clock().current_time
         super().__init__(node, self._answers, FrameDecoder(), None, rights)
 
     def send(self, call: Call) -> None:
@@ -42,26 +48,26 @@ class CallerConnection(Connection):
 
     def send_bundle(self, calls: Sequence[Call]) -> Sequence[Call]:
         """Send calls of one method as one request, which waits as long as the most patient of them. Return those that must go alone."""
-        method, now_s = calls[0].method, trio.current_time()
+        method, now_s = calls[0].method, self._clock()
         if method is Method.GET_BALANCE and self._answers.balances.waiting + len(calls) > BALANCES_WAITING_MAX:
             return calls
-        for call in calls:
-            call.is_counted = self._node.rates.count(self.sender.caller, now_s) is None
-        allowed = [call for call in calls if call.is_counted]
+        allowed = calls[: self._node.rates.count(self.sender.caller, now_s, len(calls))]
+        for call in allowed:
+            call.is_counted = True
         bundle = make_bundle(method, [call.body for call in allowed], self._node.replica)
         if bundle is None:
             return calls
-        bundled = dict.fromkeys(compress(allowed, bundle.has))
-        numbers, deadline_s = [call.number for call in bundled], max([call.deadline_s for call in bundled])
+        bundled = list(compress(allowed, bundle.has))
+        numbers, deadline_s = list(map(_NUMBER, bundled)), max(map(_DEADLINE, bundled))
         self._answers.expect_bundle(bundle, numbers)
         self._request(bundle.method, numbers[0], bundle.body, deadline_s, is_counted=True)
-        return [call for call in calls if call not in bundled]
+        return [*compress(allowed, map(not_, bundle.has)), *calls[len(allowed) :]]
 
     def _request(self, method: Method, number: int, body: bytes, deadline_s: float, *, is_counted: bool) -> None:
         received = self._received
-        now_s = received.turns.now_s = trio.current_time()  # from which the node counts the deadline
+        now_s = received.turns.now_s = self._clock()  # from which the node counts the deadline
         deadline_ms = int(min(max(deadline_s - now_s, 0.001), DEADLINE_S_DEFAULT) * 1000)
-        self._take_request(Frame(FrameKind.REQUEST, 0, method, deadline_ms, number, body), is_counted=is_counted)
+        self._take_request(Frame(REQUEST, 0, method, deadline_ms, number, body), is_counted=is_counted)
         received.unsent[self.sender] = None
 
 
@@ -82,18 +88,18 @@ class _Answers(FrameSender):
             self.balances.waiting += len(numbers)
 
     def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
-        bundle, numbers = self._bundles.pop(call_id, None) or (None, [call_id])
+        if call_id in self._bundles:
+            self._split(*self._bundles.pop(call_id), kind, body)
+        else:
+            self._answers.append((call_id, body if kind is RESPONSE else _refusal_in(body)))
+
+    def _split(self, bundle: Bundle, numbers: list[int], kind: FrameKind, body: bytes) -> None:
         parts: Sequence[Part]
         try:
-            if bundle is None:
-                parts = [body if kind is FrameKind.RESPONSE else decode_refusal(body)]
-            elif kind is FrameKind.RESPONSE:
-                parts = bundle.split(body)
-            else:
-                parts = split_refusal(decode_refusal(body), len(numbers))
+            parts = bundle.split(body) if kind is RESPONSE else split_refusal(_refusal_in(body), len(numbers))
         except ProtocolError:  # of a leader whose answer is forwarded
             parts = [refusals.outcome_unknown(None)] * len(numbers)
-        if bundle is not None and bundle.method is Method.GET_BALANCE:
+        if bundle.method is Method.GET_BALANCE:
             self.balances.waiting -= len(numbers)
         self._answers += zip(numbers, parts, strict=True)
 
@@ -101,6 +107,13 @@ class _Answers(FrameSender):
         if self._answers:
             answers, self._answers = self._answers, []
             self._take_answers(answers)
+
+
+def _refusal_in(body: bytes) -> Refusal:
+    try:
+        return decode_refusal(body)
+    except ProtocolError:  # of a leader whose answer is forwarded
+        return refusals.outcome_unknown(None)
 
 
 class _NoSocket(Transport):

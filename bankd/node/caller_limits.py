@@ -54,7 +54,7 @@ class Rates:
 
     def __init__(self, calls_per_second_max: int) -> None:
         self._interval_s = 1 / calls_per_second_max
-        self._refusal = Refusal(
+        self.refusal = Refusal(
             Code.RESOURCE_EXHAUSTED,
             "RATE_LIMITED",
             f"this caller makes more than {calls_per_second_max} calls per second on this node; nothing was written",
@@ -63,13 +63,17 @@ class Rates:
         )
         self._due_s: dict[str, float] = {}  # by caller: when a call would come that was never too early
 
-    def count(self, caller: str, now_s: float) -> Refusal | None:
-        """Count a call, or return why it is refused."""
-        due_s = max(self._due_s.get(caller, -inf), now_s - BURST_S)
+    def count(self, caller: str, now_s: float, calls: int = 1) -> int:
+        """Count as many of these calls as are allowed, and return how many that are. The others get `refusal`."""
+        due_s, earliest_s = self._due_s.get(caller, -inf), now_s - BURST_S
         if due_s > now_s:
-            return self._refusal
-        self._due_s[caller] = due_s + self._interval_s
-        return None
+            return 0
+        if due_s < earliest_s:
+            due_s = earliest_s
+        if calls > 1:
+            calls = min(calls, 1 + int((now_s - due_s) / self._interval_s))
+        self._due_s[caller] = due_s + calls * self._interval_s
+        return calls
 
     def forget_idle(self, now_s: float) -> None:
         """Forget callers that may make a whole burst again. Called once a second."""

@@ -1,7 +1,7 @@
 """Calls that wait for an answer: where the answer goes, and about how long it will be."""
 
 import logging
-from typing import Final, NamedTuple
+from typing import Final
 
 import trio
 
@@ -9,6 +9,7 @@ from bankd.core.ledger.queries import ListAccounts, ListChanges, ListTransfers
 from bankd.core.replica.effects import Result
 from bankd.node.audit import Note
 from bankd.node.sender import FrameSender
+from bankd.types import frozen
 from bankd.wire.requests import Read, ReadSnapshot, Request, Write
 from bankd.wire.snapshot_codec import PART_BYTES_MAX
 
@@ -20,7 +21,8 @@ TRANSFER_BYTES: Final = 256  # of most transfers in a history: texts may make th
 WRITE_SHRINKS: Final = 16  # a batch's answer takes a byte a row, and some more for the rows that were refused
 
 
-class PendingCall(NamedTuple):  # one per call on the hot path, hence a plain tuple
+@frozen
+class PendingCall:
     """Where the answer of one call goes, what was asked, and what is expected of the answer."""
 
     sender: FrameSender
@@ -55,13 +57,11 @@ def answer_bytes(request: Request) -> int:
         return ANSWER_BYTES + len(request.raw) // WRITE_SHRINKS
     if not isinstance(request, Read):
         return ANSWER_BYTES + PART_BYTES_MAX if isinstance(request, ReadSnapshot) else ANSWER_BYTES
-    match request.query:
-        case ListAccounts(limit=limit):
-            return ANSWER_BYTES + limit * RECORD_BYTES_MAX
-        case ListTransfers(limit=limit):
-            return ANSWER_BYTES + limit * TRANSFER_BYTES
-        case ListChanges(limit=limit):
-            # One that waits mostly gets a single change, much later. It must not keep the connection from taking other calls meanwhile.
-            return 1 if request.wait_ms else ANSWER_BYTES + limit * TRANSFER_BYTES
-        case _:
-            return ANSWER_BYTES
+    query = request.query
+    if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
+        return ANSWER_BYTES
+    if request.wait_ms:
+        return (
+            1  # mostly a single change, much later. It must not keep the connection from taking other calls meanwhile
+        )
+    return ANSWER_BYTES + query.limit * (RECORD_BYTES_MAX if isinstance(query, ListAccounts) else TRANSFER_BYTES)

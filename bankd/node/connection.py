@@ -39,9 +39,9 @@ from bankd.node.node import SHUTTING_DOWN, Node
 from bankd.node.receiver import Reader
 from bankd.node.sender import FrameSender
 from bankd.types import NodeId
-from bankd.wire.frames import FLAG_HOPPED, Frame, FrameDecoder, FrameKind, encode_frame
+from bankd.wire.frames import FLAG_HOPPED, ITEM, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
-from bankd.wire.methods import WRITES, Method
+from bankd.wire.methods import RAFT, WRITES, Method
 from bankd.wire.raft_codec import decode_message
 from bankd.wire.requests import (
     ChangeMembers,
@@ -119,12 +119,15 @@ class Connection:
         self.heard = True
         were_waiting = bool(self._requests)
         for frame in frames:
-            if frame.kind is not FrameKind.REQUEST and (frame.kind is not FrameKind.TRACE or self._spans is None):
-                self._take_message(frame)
+            if frame.kind is ITEM and frame.method == RAFT and self.peer is not None:
+                message = decode_message(frame.body, sender=self.peer, to=self._node.identity.node_id)
+                self._received.messages.append(Received(message))
+            elif frame.kind is not REQUEST and (frame.kind is not FrameKind.TRACE or self._spans is None):
+                self._take_other(frame)
             elif self._request_bytes <= FORWARDED_BYTES_MAX:
                 self._requests.append(frame)
                 self._request_bytes += len(frame.body)
-            elif frame.kind is FrameKind.REQUEST:
+            elif frame.kind is REQUEST:
                 self._refuse(frame, refusals.overloaded())
         self._received.unsent[self.sender] = None
         if self.peer is None:  # it is read at its turn
@@ -132,11 +135,8 @@ class Connection:
         elif self._requests and not were_waiting and not self._received.turns.do_now(self._take_requests):
             self._reader.post(self._take_requests)
 
-    def _take_message(self, frame: Frame) -> None:
+    def _take_other(self, frame: Frame) -> None:
         match frame.kind:
-            case FrameKind.ITEM if frame.method == Method.RAFT and self.peer is not None:
-                message = decode_message(frame.body, sender=self.peer, to=self._node.identity.node_id)
-                self._received.messages.append(Received(message))
             case FrameKind.PING:
                 self.sender.push(encode_frame(FrameKind.PONG, Method.NONE, frame.call_id, frame.body))
             case FrameKind.CANCEL | FrameKind.PONG | FrameKind.GOAWAY:
@@ -151,7 +151,7 @@ class Connection:
                 break
             frame = self._requests.popleft()
             self._request_bytes -= len(frame.body)
-            if frame.kind is FrameKind.REQUEST:
+            if frame.kind is REQUEST:
                 self._take_request(frame)
             elif self._spans is not None:
                 self._spans.receive(frame)
@@ -198,10 +198,10 @@ class Connection:
         elif (
             self.peer is None
             and not is_counted
-            and (refusal := node.rates.count(self.sender.caller, node.receiver.turns.now_s)) is not None
+            and not node.rates.count(self.sender.caller, self._received.turns.now_s)
         ):
-            self._refuse(frame, refusal)
-        elif frame.method in LEADER_ONLY and not node.replica.leads:
+            self._refuse(frame, node.rates.refusal)
+        elif frame.method in LEADER_ONLY and not node.replica.raft.leads:
             self._forward(frame)
         elif (refusal := (places := node.places_for(frame.method)).check(self.sender.caller)) is not None:
             self._refuse(frame, refusal)
@@ -297,4 +297,5 @@ class Connection:
 
 
 def _deadline_s(frame: Frame) -> float:
-    return min(frame.deadline_ms / 1000, DEADLINE_S_DEFAULT) if frame.deadline_ms else DEADLINE_S_DEFAULT
+    deadline_s = frame.deadline_ms / 1000
+    return deadline_s if 0 < deadline_s < DEADLINE_S_DEFAULT else DEADLINE_S_DEFAULT

@@ -27,22 +27,29 @@ class FairQueue:
         self._slice_s = slice_s
         self.now_s = 0.0  # when the present slice began
         self._ends_s = 0.0
-        self._is_new = False  # nothing was done in it yet
+        self._is_new = False  # nothing was done in this pass yet
+        self._clock = trio.lowlevel.current_clock().current_time
         self._waiting: dict[str, deque[Work]] = {}  # by caller; the first one has the next turn
         self._wake = AutoResetEvent()
 
     def begin(self) -> None:
-        """A pass of the receiver begins, and with it a new slice."""
-        self.now_s = trio.current_time()
-        self._ends_s, self._is_new = self.now_s + self._slice_s, True
+        """A pass of the receiver begins. Its first piece of work begins a new slice."""
+        self._is_new = True
 
     def do_now(self, work: Work) -> bool:
         """Do `work` if nothing else waits and there is time left. Returns whether it is done."""
-        if self._waiting or not (self._is_new or trio.current_time() < self._ends_s):
+        if self._waiting:
             return False
-        self._is_new = False
+        if self._is_new:
+            self._begin_slice()
+        elif self._clock() >= self._ends_s:
+            return False
         work()
         return True
+
+    def _begin_slice(self) -> None:
+        self.now_s = self._clock()
+        self._ends_s, self._is_new = self.now_s + self._slice_s, False
 
     def post(self, caller: str, work: Work) -> None:
         """Have `work` done at the caller's turn. If it fails, `run` does."""
@@ -74,7 +81,8 @@ class FairQueue:
             await self._wake.wait()
             while self._waiting:
                 self.begin()
-                while self._waiting and trio.current_time() < self._ends_s:
+                self._begin_slice()
+                while self._waiting and self._clock() < self._ends_s:
                     self._do_next()
                 self._end_slice()
                 await trio.lowlevel.checkpoint()

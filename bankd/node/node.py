@@ -74,9 +74,9 @@ from bankd.storage.snapshot_store import SnapshotStore
 from bankd.storage.wal import Wal
 from bankd.tracing.setup import is_on
 from bankd.types import LogIndex, NodeId, Starts
-from bankd.wire.frames import FrameKind, encode_frame
+from bankd.wire.frames import ITEM, RESPONSE, FrameKind, encode_frame
 from bankd.wire.hello import Hello
-from bankd.wire.methods import WRITES, Method
+from bankd.wire.methods import RAFT, WRITES
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import ReadSnapshot
@@ -277,7 +277,7 @@ class Node:
                 continue  # Raft counts on losses
             # A leader sends the same entries to followers that are at the same index, in messages that differ in nothing else.
             if not (entries and isinstance(message, AppendRequest) and message.entries is entries):
-                frame = encode_frame(FrameKind.ITEM, Method.RAFT, 0, encode_message(message))
+                frame = encode_frame(ITEM, RAFT, 0, encode_message(message))
                 entries = message.entries if isinstance(message, AppendRequest) else ()
             sender.push(frame)
             reached[sender] = None
@@ -301,7 +301,7 @@ class Node:
         """Put one answer into its connection's outbox, for the next flush."""
         is_write = call.method in WRITES
         call.sender.end_expected_answer(call.answer_bytes, is_write)
-        self.places_for(call.method).give_back(call.sender.caller)
+        (self._write_places if is_write else self._read_places).give_back(call.sender.caller)
         if is_write:
             call.sender.writes_stall &= isinstance(result, Refusal)
         body: bytes | Refusal
@@ -318,7 +318,7 @@ class Node:
             self.refuse(call.sender, call.call_id, call.method, body)
         else:
             self.counters.answered[call.method] += 1
-            call.sender.push_answer(FrameKind.RESPONSE, call.method, call.call_id, body)
+            call.sender.push_answer(RESPONSE, call.method, call.call_id, body)
 
     def refuse(self, sender: FrameSender, call_id: int, method: int, refusal: Refusal) -> None:
         self.counters.count_refusal(method, refusal.reason)

@@ -115,9 +115,8 @@ class Reader:
     def resume(self) -> None:
         if self.paused and not self._sender.closed:
             receive = self._receive_in_turn if self._is_client else self._receive_now
-            self._receiver.poller.add(
-                self._sender.transport, receive
-            )  # may fail: the system limits how many are watched
+            # This may fail: the system limits how many are watched.
+            self._receiver.poller.add(self._sender.transport, receive)
             self.paused = False
 
     def post(self, work: Work) -> None:

@@ -15,7 +15,6 @@ On an encrypted connection frames are encrypted when they leave, in the order in
 Invariant: bytes reach the stream in the order of the pushes: nothing is written past a send in progress.
 """
 
-from collections import deque
 from typing import Final
 
 import trio
@@ -82,7 +81,7 @@ class FrameSender:
         self.tls = stream.session if isinstance(stream, TlsStream) else None
         self.transport = stream.transport if isinstance(stream, TlsStream) else stream
         self._bytes_max = bytes_max
-        self._frames: deque[bytes] = deque()
+        self._frames: list[bytes] = []
         self._left_over = b""  # of a flush, ready for the stream: it leaves before the frames
         self._bytes = 0
         self._wake = AutoResetEvent()
@@ -209,11 +208,7 @@ class FrameSender:
 
     def _take(self) -> bytes:
         """All frames, as the stream gets them."""
-        if len(self._frames) == 1:
-            chunk = self._frames.popleft()
-        else:
-            chunk = b"".join(self._frames)
-            self._frames.clear()
+        chunk, self._frames = b"".join(self._frames), []  # a single one is not copied
         if self.tls is None:
             return chunk
         encrypted = self.tls.send(chunk)

@@ -31,6 +31,7 @@ class SpareAppends:
         self._held: dict[NodeId, AppendRequest] = {}
         self._sent_s: dict[NodeId, float] = {}  # when the last append left
         self._timer = trio.CancelScope()
+        self._clock = trio.lowlevel.current_clock().current_time
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
         """Send messages, except appends that can wait. These leave before any other message to their member."""
@@ -45,10 +46,10 @@ class SpareAppends:
                 due.append(message)
         self._send(due)
         if was_holding is not bool(self._held):
-            self._timer.deadline = inf if was_holding else trio.current_time() + HOLD_S_MAX
+            self._timer.deadline = inf if was_holding else self._clock() + HOLD_S_MAX
 
     def _take_append(self, append: AppendRequest, due: list[PeerMessage]) -> None:
-        peer, now_s = append.to, trio.current_time()
+        peer, now_s = append.to, self._clock()
         if (held := self._held.pop(peer, None)) is not None:
             if (both := _joined(held, append)) is None:
                 due.append(held)
@@ -81,4 +82,7 @@ def _joined(first: AppendRequest, second: AppendRequest) -> AppendRequest | None
 
 def _is_small(append: AppendRequest) -> bool:
     """One without entries is a question, which does not wait."""
-    return bool(append.entries) and sum([len(entry.body) for entry in append.entries]) <= HELD_BYTES_MAX
+    size_bytes = 0
+    for entry in append.entries:
+        size_bytes += len(entry.body)
+    return bool(append.entries) and size_bytes <= HELD_BYTES_MAX

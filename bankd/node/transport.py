@@ -7,10 +7,11 @@ request. `Transport` and `Poller` are what that task needs of the system. Tests 
 import os
 from abc import abstractmethod
 from collections.abc import Callable
-from selectors import EVENT_READ, DefaultSelector
 from typing import Protocol
 
 import trio
+
+from bankd.selector import READ, make_selector
 
 Receive = Callable[[], None]
 
@@ -83,25 +84,26 @@ class TcpListener(trio.abc.Listener[TcpTransport]):
 
 
 class TcpPoller:
-    """Uses epoll on Linux and kqueue on macOS. trio waits for the selector, whose own descriptor is readable while a socket in it is."""
-
     def __init__(self) -> None:
-        self._selector = DefaultSelector()
+        self._selector = make_selector()
         self._descriptor = self._selector.fileno()
+        self._receives: dict[int, Receive] = {}  # by descriptor
 
     def add(self, transport: Transport, receive: Receive) -> None:
         assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
-        self._selector.register(transport.socket.fileno(), EVENT_READ, receive)
+        self._selector.register(transport.socket.fileno(), READ)
+        self._receives[transport.socket.fileno()] = receive
 
     def remove(self, transport: Transport) -> None:
         assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
+        del self._receives[transport.socket.fileno()]
         self._selector.unregister(transport.socket.fileno())
 
     async def wait(self) -> None:
         await trio.lowlevel.wait_readable(self._descriptor)
 
     def ready(self) -> list[Receive]:
-        return [key.data for key, _ in self._selector.select(0)]
+        return [self._receives[descriptor] for descriptor, _ in self._selector.poll(0, len(self._receives) or 1)]
 
     def close(self) -> None:
         self._selector.close()

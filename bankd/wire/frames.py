@@ -19,11 +19,12 @@ and nothing here does I/O. docs/protocol.md is the same for readers who write an
 from collections.abc import Mapping
 from enum import IntEnum, unique
 from struct import Struct
-from typing import Final, NamedTuple
+from typing import Final
 
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.errors import ProtocolError
+from bankd.types import frozen
 
 HEADER_BYTES: Final = 24
 FRAME_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -61,10 +62,16 @@ class FrameKind(IntEnum):
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
 
 
+# Those of every call. Python 3.11 finds a global ten times as fast as a member of an enum.
+REQUEST: Final = FrameKind.REQUEST
+RESPONSE: Final = FrameKind.RESPONSE
+ITEM: Final = FrameKind.ITEM
+
 _KINDS: Final[Mapping[int, FrameKind]] = {int(kind): kind for kind in FrameKind}
 
 
-class Frame(NamedTuple):  # one per call on the hot path, hence a plain tuple
+@frozen
+class Frame:
     kind: FrameKind
     flags: int
     method: int
@@ -88,11 +95,7 @@ def sole_response(data: bytes, call_id: int) -> bytes | None:
         return None
     length, crc, kind, flags, _method, _deadline_ms, answered_id = _HEADER.unpack_from(data)
     is_whole = length == len(data) - _LENGTH_BYTES and crc32c(data[_CRC_END:]) == crc
-    return (
-        data[HEADER_BYTES:]
-        if is_whole and answered_id == call_id and kind == FrameKind.RESPONSE and not flags
-        else None
-    )
+    return data[HEADER_BYTES:] if is_whole and answered_id == call_id and kind == RESPONSE and not flags else None
 
 
 class FrameDecoder:

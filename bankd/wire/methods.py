@@ -38,3 +38,5 @@ class Method(IntEnum):
 
 METHODS: Final = frozenset(map(int, Method))  # a frame may have any other number, too
 WRITES: Final = frozenset({Method.CREATE_ACCOUNT, Method.TRANSFER, Method.SUBMIT_TRANSFERS})
+
+RAFT: Final = Method.RAFT  # of every message between nodes: a global is faster than a member of an enum

@@ -10,7 +10,6 @@ a node that has just woken pays for the amount of code that it runs through (fre
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -37,7 +36,7 @@ from bankd.core.replica.events import PeerMessage
 from bankd.errors import ProtocolError
 from bankd.pb import raft_pb2 as pb
 from bankd.types import LogIndex, NodeId, Term
-from bankd.wire.protobuf import bytes_tag, known, parse, varint_fields, varint_tag
+from bankd.wire.protobuf import bytes_tag, known, parse, varint, varint_fields, varint_tag
 
 CONTENT_ID_BYTES_MAX: Final = 64
 COUNTER_MAX: Final = 2**63 - 1  # of terms, indexes, rounds and bytes; higher values are invalid
@@ -53,6 +52,8 @@ _ENTRY_TERM: Final = varint_tag(pb.Entry.TERM_FIELD_NUMBER)
 _ENTRY_TYPE: Final = varint_tag(pb.Entry.TYPE_FIELD_NUMBER)
 _ENTRY_BODY: Final = bytes_tag(pb.Entry.BODY_FIELD_NUMBER)
 
+_APPEND_NUMBERS: Final = attrgetter("prev_index", "prev_term", "commit_index")
+_ENTRY_FIELDS: Final = attrgetter("index", "term", "type", "body")
 _ENTRY_TYPES: Final[Mapping[int, EntryType]] = {int(kind): kind for kind in EntryType}
 
 
@@ -65,9 +66,11 @@ def encode_message(message: PeerMessage) -> bytes:
         assert isinstance(message, SnapshotRequest), f"{message} is not a message of a node"
         return _encode_snapshot_request(message)
     if kind.tags is not None:
-        values = kind.values_of(message)
-        content = varint_fields(*compress(zip(kind.tags, values), values))  # noqa: B905 (both come from `kind.fields`)
-        return bytes(varint_fields((_TERM, message.term), (kind.tag, len(content))) + content)
+        content = b""
+        for tag, number in zip(kind.tags, kind.values_of(message)):  # noqa: B905 (both come from `kind.fields`)
+            if number:
+                content += tag + varint(number)
+        return b"".join((_TERM, varint(message.term), kind.tag, varint(len(content)), content))
     fields = dict(zip(kind.fields, kind.values_of(message), strict=True))
     return pb.Message(term=message.term, **{kind.name: fields}).SerializeToString()
 
@@ -114,41 +117,38 @@ def decode_message(body: bytes, *, sender: NodeId, to: NodeId) -> PeerMessage:
             return _snapshot_request(message.snapshot_request, to, sender, term)
         raise ProtocolError(f"unknown message of a node {name}")
     content = getattr(message, kind.name)
-    if (highest := max(0, term, *kind.counters_of(content))) > COUNTER_MAX:
-        raise ProtocolError(f"a term, index or round of {highest}")
     decoded: PeerMessage = kind.message_class(to, sender, term, *kind.values_of(content))
+    _check_counters(kind.counters_of(decoded))
     if kind.check is not None:
         kind.check(decoded)
     return decoded
 
 
-def _check_counters(*counters: int) -> None:
-    if max(counters) > COUNTER_MAX:
-        raise ProtocolError(f"a term, index or round of {max(counters)}")
+def _check_counters(counters: Iterable[int]) -> None:
+    for counter in counters:
+        if counter > COUNTER_MAX:
+            raise ProtocolError(f"a term, index or round of {counter}")
 
 
 def _append_request(request: pb.AppendRequest, to: NodeId, sender: NodeId, term: Term) -> AppendRequest:
-    prev_index, prev_term, commit_index = request.prev_index, request.prev_term, request.commit_index
-    _check_counters(term, prev_index + len(request.entries), prev_term, commit_index)
-    entries = tuple(_entries(request.entries, prev_index, prev_term, term))
-    return AppendRequest(to, sender, term, LogIndex(prev_index), Term(prev_term), LogIndex(commit_index), entries)
-
-
-def _entries(entries: Iterable[pb.Entry], index: int, entry_term: int, term: Term) -> Iterable[Entry]:
-    """Yield the entries that follow (index, entry_term) in the log of a leader of `term`."""
-    for entry in entries:
+    """Its entries must follow (prev_index, prev_term) in the log of a leader of `term`."""
+    prev_index, prev_term, commit_index = _APPEND_NUMBERS(request)
+    index, term_before = prev_index, prev_term
+    entries: list[Entry] = []
+    for sent_index, entry_term, kind, body in map(_ENTRY_FIELDS, request.entries[:]):
         index += 1
-        if entry.index != index:
-            raise ProtocolError(f"entry {entry.index} where entry {index} was due")
-        if not entry_term <= entry.term <= term or entry.term == 0:
-            raise ProtocolError(f"entry {index} has term {entry.term}, after {entry_term} and from a leader of {term}")
-        entry_term = entry.term
-        kind = known(_ENTRY_TYPES, entry.type, "entry type")
-        yield Entry(LogIndex(index), Term(entry_term), kind, entry.body)
+        if sent_index != index:
+            raise ProtocolError(f"entry {sent_index} where entry {index} was due")
+        if not term_before <= entry_term <= term or entry_term == 0:
+            raise ProtocolError(f"entry {index} has term {entry_term}, after {term_before} and from a leader of {term}")
+        entries.append(Entry(index, entry_term, known(_ENTRY_TYPES, kind, "entry type"), body))
+        term_before = entry_term
+    _check_counters((term, index, prev_term, commit_index))
+    return AppendRequest(to, sender, term, prev_index, prev_term, commit_index, tuple(entries))
 
 
 def _snapshot_request(request: pb.SnapshotRequest, to: NodeId, sender: NodeId, term: Term) -> SnapshotRequest:
-    _check_counters(term, request.index, request.last_term, request.size_bytes, request.offset)
+    _check_counters((term, request.index, request.last_term, request.size_bytes, request.offset))
     if not 0 < request.last_term <= term or request.index == 0:
         raise ProtocolError(f"a snapshot of index {request.index}, term {request.last_term}, from a leader of {term}")
     if request.offset + len(request.data) > request.size_bytes:
@@ -183,7 +183,7 @@ class _Kind:
         self.check = check
         self.fields = fields
         self.values_of = _getter(fields)
-        self.counters_of = _getter(counters)
+        self.counters_of = _getter(("term", *counters))
         place = pb.Message.DESCRIPTOR.fields_by_name[name]
         assert place.message_type is not None, f"{name} is no message"
         described = [place.message_type.fields_by_name[field] for field in fields]

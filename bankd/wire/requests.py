@@ -11,7 +11,7 @@ programs could read differently.
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 import attrs
 
@@ -78,7 +78,8 @@ _CONTROLS_MAX: Final = 20 * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
 _STATUSES: Final = frozenset(int(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN)
 
 
-class Write(NamedTuple):  # one per call on the hot path, hence a plain tuple
+@frozen
+class Write:
     """`raw` is the request, already wrapped as an element of a log entry's body."""
 
     method: Method

@@ -7,7 +7,7 @@ fixed words: clients of the published API compare them.
 
 from collections.abc import Mapping
 from itertools import repeat
-from typing import Final, assert_never
+from typing import Final, assert_never, cast
 
 from bankd.core.ledger.commands import (
     AccountCreated,
@@ -96,14 +96,12 @@ def encode_response(
     `index` and `age_ms` are those of the state that a read was answered from; a write carries its own.
     """
     match result:
-        case TransfersDone() if method == Method.TRANSFER:
-            return _transfer(request, result)
         case TransfersDone():
-            return _batch(result)
+            return _transfer(request, result) if method == Method.TRANSFER else _batch(result)
+        case BalanceFound():
+            return encode_balance(result.balance, index, age_ms)
         case AccountCreated():
             return _account_created(result)
-        case BalanceFound(balance=balance):
-            return encode_balance(balance, index, age_ms)
         case TransferFound(record=transfer):
             return _transfer_status(transfer, index, age_ms)
         case AccountFound(record=account):
@@ -144,7 +142,11 @@ def encode_response(
 
 
 def encode_balance(balance: int, index: int, age_ms: int = 0) -> bytes:
-    return bank_pb2.GetBalanceResponse(balance=balance, index=index, age_ms=age_ms).SerializeToString()
+    response = bank_pb2.GetBalanceResponse()  # with keywords it takes twice as long
+    response.balance, response.index = balance, index
+    if age_ms:
+        response.age_ms = age_ms
+    return response.SerializeToString()
 
 
 def _account_created(created: AccountCreated) -> bytes:
@@ -165,15 +167,16 @@ def _transfer(request: Request, done: TransfersDone) -> bytes | Refusal:
         return _id_conflict(request, detail.differs if detail else ())
     if outcome == ROW_MALFORMED:
         return _malformed()
-    return bank_pb2.TransferResponse(
-        status=bank_pb2.TransferStatus.Name(outcome),
-        message=TRANSFER_MESSAGES[outcome],
-        index=detail.index if detail else done.index,
-        time_ns=detail.time_ns if detail else done.time_ns,
-        available=detail.available if detail else None,
-        missing=detail.missing if detail else (),
-        repeated=detail.repeated if detail else False,
-    ).SerializeToString()
+    response = bank_pb2.TransferResponse()
+    response.status, response.message = cast("bank_pb2.TransferStatus", outcome), TRANSFER_MESSAGES[outcome]
+    if detail is None:
+        response.index, response.time_ns = done.index, done.time_ns
+    else:
+        response.index, response.time_ns, response.repeated = detail.index, detail.time_ns, detail.repeated
+        response.missing.extend(detail.missing)
+        if detail.available is not None:
+            response.available = detail.available
+    return response.SerializeToString()
 
 
 def _batch(done: TransfersDone) -> bytes:

@@ -34,16 +34,22 @@ def test_place_is_free_again_after_the_answer():
     assert fill(places, "b") == 1
 
 
+def test_calls_that_come_together_are_counted_as_if_they_came_one_by_one():
+    together, alone = Rates(8), Rates(8)
+    for now_s, calls in [(0.0, 3), (0.0, 20), (0.0, 2), (0.3, 5), (0.4, 1), (9.0, 50)]:
+        assert together.count("web", now_s, calls) == sum(alone.count("web", now_s) for _ in range(calls))
+
+
 def test_caller_beyond_its_rate_is_refused_and_others_are_not():  # X05
     rates = Rates(RATE)
     now_s = 0.0
 
     def accepted(caller, tries):
-        return sum(rates.count(caller, now_s) is None for _ in range(tries))
+        return sum(rates.count(caller, now_s) for _ in range(tries))
 
     burst = int(RATE * BURST_S)
     assert abs(accepted("greedy", 10 * burst) - burst) <= 1
-    refusal = rates.count("greedy", now_s)
+    refusal = rates.refusal
     assert (refusal.code, refusal.reason, refusal.retryable) == (Code.RESOURCE_EXHAUSTED, "RATE_LIMITED", True)
     assert refusal.retry_after_ms > 0
     assert accepted("web", burst - 1) == burst - 1

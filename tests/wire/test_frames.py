@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import attrs
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -77,7 +78,7 @@ def test_frame_of_an_unknown_kind_is_refused():
 
 
 def test_bound_raised_after_the_handshake_lets_larger_frames_in():
-    large = SAMPLE._replace(body=bytes(HELLO_BYTES_MAX))
+    large = attrs.evolve(SAMPLE, body=bytes(HELLO_BYTES_MAX))
     with pytest.raises(ProtocolError):
         FrameDecoder().feed(encoded(large))
     decoder = FrameDecoder()

@@ -25,7 +25,7 @@ changes: where the ledger may need one of them, it says so instead of answering 
 Invariants: M1 to M3 of docs/contract.md, and `applied_index` takes every log index once, in order.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
@@ -59,7 +59,7 @@ from bankd.core.ledger.queries import (
 from bankd.core.ledger.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state_blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
 from bankd.core.ledger.transfers import Transfers
-from bankd.types import LogIndex, TimeNs
+from bankd.types import AccountId, LogIndex, TimeNs
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches
 
@@ -201,9 +201,13 @@ class Ledger:
         else:
             transfers.index.shrink()
 
+    def balances(self, accounts: Iterable[AccountId]) -> Iterator[int | None]:
+        """Return what `read` finds for `GetBalance` of each account, or None if there is no such account."""
+        return map(self._accounts.balance, accounts)
+
     def prepare(self, query: Query) -> bool:
         """Do a part of the work that `read` would do first. Return whether nothing is left of it. So a caller can do other things in between."""
-        if isinstance(query, ListTransfers | ListChanges):
+        if isinstance(query, (ListTransfers, ListChanges)):
             return self._history.prepare(query)
         return not isinstance(query, ListAccounts) or self._accounts.prepare_page()
 

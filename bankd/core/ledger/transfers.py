@@ -172,7 +172,7 @@ class Transfers:
             return  # only retries: an entry without rows would make the bisection longer
         self.runs.append(len(self), index, time_ns)
         self._append(rows)
-        possible = self._add_reversals(rows)
+        possible = not rows.reverses or self._add_reversals(rows)
         assert possible, "a reversal returned more than was left"
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"
 
@@ -356,6 +356,7 @@ def missing_accounts(pair: tuple[AccountId, AccountId], source: int, target: int
 
 def places(statuses: bytes | bytearray, *wanted: int) -> list[int]:
     """Return the rows with one of these statuses."""
-    if not any(status in statuses for status in wanted):
-        return []
-    return [row for row, found in enumerate(statuses) if found in wanted]
+    for status in wanted:
+        if status in statuses:
+            return [row for row, found in enumerate(statuses) if found in wanted]
+    return []

@@ -133,7 +133,7 @@ class Raft(RaftStatus):
         """Advance the time by one tick."""
         self._state.now_tick += 1
         self._reads.tick()
-        if self._state.role is not Role.LEADER:
+        if not self._state.leads:
             self._election.tick_follower()
             return
         if self._membership.tick():
@@ -141,13 +141,13 @@ class Raft(RaftStatus):
             return
         self._election.tick_leader()
         self._transfer.tick()
-        if self._state.role is Role.LEADER:
+        if self._state.leads:
             self._replication.tick(self._reads.newest_round)
 
     @property
     def ticks_until_due(self) -> int:
         """The number of ticks, at least 1, until a tick may do more than count, if no other event comes first."""
-        if self._state.role is Role.LEADER:
+        if self._state.leads:
             return 1
         due = self._election.ticks_until_due
         if self._reads.has_forwarded_reads:
@@ -254,14 +254,12 @@ class Raft(RaftStatus):
         """
         if not self._state.persisted(write_seq):
             return False
-        match self._state.role:
-            case Role.LEADER:
-                return self._replication.maybe_commit()
-            case Role.CANDIDATE:
-                self._election.count_own_vote()
-                return True
-            case _:
-                return False
+        if self._state.leads:
+            return self._replication.maybe_commit()
+        if self._state.role is not Role.CANDIDATE:
+            return False
+        self._election.count_own_vote()
+        return True
 
     def set_takes_commands(self, takes_commands: bool, *, catches_up: bool = True) -> None:
         """Say whether this node has room for entries with commands. Without it, a follower ignores them, except those that a new
@@ -328,7 +326,7 @@ class Raft(RaftStatus):
 
     def ready(self) -> Ready:
         """Return everything that the driver must do now. Nothing is returned twice."""
-        if self._state.role is Role.LEADER:
+        if self._state.leads:
             if self._reads.waiting or self._replication.needs_barrier_round:
                 self._reads.open_round()
             if self._replication.appends_due:
@@ -338,12 +336,12 @@ class Raft(RaftStatus):
         return self._state.take_ready()
 
     def _require_leader(self) -> None:
-        if self._state.role is not Role.LEADER:
+        if not self._state.leads:
             raise NotLeader(self._state.leader_id)
 
     def _step_in_term(self, message: Message) -> None:
         # Pre-vote requests and granted pre-votes can carry a later term. Every other message here is of our term.
-        leads = self._state.role is Role.LEADER
+        leads = self._state.leads
         match message:
             case AppendResponse():
                 if leads:

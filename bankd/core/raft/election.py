@@ -165,7 +165,7 @@ class Election:
         state = self._state
         if state.leader_id is None:
             self._become(Role.FOLLOWER, state.term, leader_id, "leader_heard")
-        elif state.leader_id != leader_id or state.role is Role.LEADER:
+        elif state.leader_id != leader_id or state.leads:
             state.report_ignored(leader_id, "second_leader_in_term")
             return False
         state.election_elapsed_ticks = 0
@@ -220,7 +220,7 @@ class Election:
         node waits for half of that.
         """
         state = self._state
-        if state.role is Role.LEADER or not self._may_campaign():
+        if state.leads or not self._may_campaign():
             return
         if state.applies_backlog:
             self._take_over_until_tick = state.now_tick + state.options.election_ticks // 2
@@ -232,7 +232,7 @@ class Election:
     def _hears_leader(self) -> bool:
         state = self._state
         return state.leader_id is not None and (
-            state.role is Role.LEADER or state.election_elapsed_ticks < state.options.election_ticks
+            state.leads or state.election_elapsed_ticks < state.options.election_ticks
         )
 
     def _may_campaign(self) -> bool:

@@ -58,8 +58,9 @@ def _majority_index(voters: frozenset[NodeId], reached: Mapping[NodeId, int]) ->
     if not voters:
         return 0
     # A function call for each voter would take longer than the rest, and every commit does this.
-    descending = sorted(map(reached.get, voters, repeat(0)), reverse=True)
-    return descending[majority(len(voters)) - 1]
+    ascending = [*map(reached.get, voters, repeat(0))]
+    ascending.sort()
+    return ascending[-majority(len(voters))]
 
 
 def _has_majority(voters: frozenset[NodeId], nodes: Collection[NodeId]) -> bool:

@@ -34,7 +34,7 @@ from typing import Final
 
 from bankd.core.raft.messages import HeartbeatResponse, ReadIndexRequest, ReadIndexResponse
 from bankd.core.raft.quorum import has_quorum, quorum_index
-from bankd.core.raft.ready import ReadRefused, ReadState, Role
+from bankd.core.raft.ready import ReadRefused, ReadState
 from bankd.core.raft.replication import Replication
 from bankd.core.raft.state import State
 from bankd.types import LogIndex, NodeId, frozen
@@ -97,7 +97,7 @@ class ReadIndex:
 
     def request(self, read_id: int) -> None:
         """Handle a read requested on this node."""
-        if self._state.role is Role.LEADER:
+        if self._state.leads:
             self._admit(ReadRequest(self._state.node_id, read_id))
         else:
             self._forward_to_leader(read_id)
@@ -105,7 +105,7 @@ class ReadIndex:
     def on_request(self, message: ReadIndexRequest) -> None:
         """Handle a read forwarded by a follower. Refuse it if this node does not lead."""
         state, read = self._state, ReadRequest(message.sender, message.read_id)
-        if state.role is not Role.LEADER:
+        if not state.leads:
             self._refuse(read)
         elif (
             message.confirms
@@ -158,7 +158,8 @@ class ReadIndex:
         else:
             self._replication.record_barrier_round(self.newest_round)
             self._replication.send_heartbeats(self.newest_round)
-        self.serve_confirmed()  # a single voter has a quorum already
+        if len(self._state.configuration.voters) == 1:  # it may be a quorum already
+            self.serve_confirmed()
 
     def ask_all(self) -> None:
         """The connection to a member broke. It may be one that the open rounds wait for, or the next ones."""

@@ -35,7 +35,7 @@ from bankd.core.raft.messages import (
 )
 from bankd.core.raft.progress import InflightWindow, Progress, ProgressState, ProgressView
 from bankd.core.raft.quorum import quorum_index
-from bankd.core.raft.ready import ChunkWanted, Role
+from bankd.core.raft.ready import ChunkWanted
 from bankd.core.raft.state import State
 from bankd.types import LogIndex, NodeId
 
@@ -92,7 +92,7 @@ class Replication:
         """Whether this node leads and has committed its no-op. Its commit index then includes everything that earlier
         leaders committed.
         """
-        return self._state.role is Role.LEADER and self._state.log.commit_index >= self._noop_index
+        return self._state.leads and self._state.log.commit_index >= self._noop_index
 
     @property
     def active_members(self) -> set[NodeId]:
@@ -209,8 +209,8 @@ class Replication:
     def record_confirmed_round(self, peer: NodeId, number: int) -> None:
         """Record that a member has answered the heartbeat rounds up to this one."""
         progress = self.progress.get(peer)
-        if progress is not None:
-            progress.confirmed_round = max(progress.confirmed_round, number)
+        if progress is not None and number > progress.confirmed_round:
+            progress.confirmed_round = number
 
     def record_barrier_round(self, number: int) -> None:
         """Record which round must confirm the barriers that were set before it."""

@@ -53,18 +53,13 @@ class Outbox:
     chunks_received: list[ChunkReceived] = attrs.field(factory=list)
     base: SnapshotRef | None = None  # the log was reset to this snapshot since the last Ready
 
-    @property
-    def has_others(self) -> bool:
-        """Whether there is anything besides messages."""
-        return bool(self.read_states or self.reads_refused or self.events or self.chunks_wanted or self.chunks_received)
-
 
 @attrs.define(eq=False, kw_only=True)
 class State:
     """The shared state of one node.
 
     Invariant: the term never decreases; stable_hard_state.term <= written_hard_state.term <= term.
-    Invariant: leader_id is node_id exactly if role is LEADER; candidates and pre-candidates know no leader.
+    Invariant: `leads` is true, and leader_id is node_id, exactly if role is LEADER; candidates and pre-candidates know no leader.
     Invariant: configuration is that of `configurations.newest`.
     """
 
@@ -83,6 +78,7 @@ class State:
     catches_up: bool = True  # False: not even what a new leader needs
     applies_backlog: bool = False  # this node has so much to apply that another one should lead
     role: Role = Role.FOLLOWER
+    leads: bool = False
     leader_id: NodeId | None = None
     now_tick: int = 0
     election_elapsed_ticks: int = 0  # since a leader was heard, a vote given or a campaign begun
@@ -149,7 +145,7 @@ class State:
         if term > self.term:
             self.term = term
             self.voted_for = None
-        self.role = role
+        self.role, self.leads = role, role is Role.LEADER
         self.leader_id = leader_id
         self.election_elapsed_ticks = 0
         self.election_timeout_ticks = self._draw_election_timeout()
@@ -219,8 +215,9 @@ class State:
         if is_hard_state_new or log.written_index != log.last_index or outbox.send_durable or outbox.base is not None:
             persist = self._take_persist(is_hard_state_new)
         committed = log.take_committed() if log.delivered_index != log.commit_index else ()
-        if outbox.has_others:
-            ready = Ready(
+        if outbox.reads_refused or outbox.events or outbox.chunks_wanted or outbox.chunks_received:  # rare
+            self.outbox = Outbox()
+            return Ready(
                 tuple(outbox.send_now),
                 persist,
                 committed,
@@ -230,14 +227,10 @@ class State:
                 tuple(outbox.chunks_wanted),
                 tuple(outbox.chunks_received),
             )
-            self.outbox = Outbox()
-            return ready
-        if not (outbox.send_now or committed or persist is not None):
+        if not (outbox.send_now or committed or outbox.read_states or persist is not None):
             return EMPTY_READY
-        ready = Ready(tuple(outbox.send_now), persist, committed)
-        outbox.send_now.clear()
-        outbox.send_durable.clear()
-        outbox.base = None
+        ready = Ready(tuple(outbox.send_now), persist, committed, tuple(outbox.read_states))
+        outbox.send_now, outbox.read_states = [], []
         return ready
 
     def _report_refilled(self, refill: Refill) -> None:
@@ -250,5 +243,7 @@ class State:
         if is_hard_state_new:
             hard_state = self.written_hard_state = HardState(self.term, self.voted_for)
         write_seq = self.writes.begin(hard_state, self.log.last_index, self.now_tick)
-        entries, held = self.log.take_unwritten(), tuple(self.outbox.send_durable)
-        return Persist(write_seq, hard_state, entries, held, self.outbox.base)
+        outbox = self.outbox
+        persist = Persist(write_seq, hard_state, self.log.take_unwritten(), tuple(outbox.send_durable), outbox.base)
+        outbox.send_durable, outbox.base = [], None
+        return persist

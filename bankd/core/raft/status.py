@@ -27,6 +27,10 @@ class RaftStatus:
         return self._state.role
 
     @property
+    def leads(self) -> bool:
+        return self._state.leads
+
+    @property
     def term(self) -> Term:
         return self._state.term
 

@@ -72,7 +72,7 @@ from bankd.core.replica.snapshot_policy import NO_SNAPSHOTS, SnapshotPolicy
 from bankd.core.replica.snapshots import Snapshots
 from bankd.core.replica.upgrade import Upgrade
 from bankd.core.replica.writes import ENTRY_BYTES_MAX, Writes
-from bankd.core.versions import CLUSTER_VERSION_FIRST, Versions
+from bankd.core.versions import CLUSTER_VERSION_FIRST, Versions, versions_under
 from bankd.errors import Refusal
 from bankd.types import LogIndex, TimeNs
 
@@ -139,7 +139,7 @@ class Replica:
 
     @property
     def leads(self) -> bool:
-        return self.raft.role is Role.LEADER
+        return self.raft.leads
 
     @property
     def has_read_round(self) -> bool:
@@ -149,8 +149,7 @@ class Replica:
     @property
     def versions(self) -> Versions:
         """The cluster version of the entries that this node writes while it leads, and the newest one that it reads."""
-        version_max = self._codec.version_max
-        return Versions(min(self.raft.configuration.version, version_max), version_max)
+        return versions_under(self.raft.configuration.version, self._codec.version_max)
 
     @property
     def is_new_single_node(self) -> bool:
@@ -240,7 +239,7 @@ class Replica:
 
     def _take_all(self, calls: Sequence[Call]) -> None:
         self.waiting_calls += len(calls)
-        if self.is_quarantined:
+        if self._comparison.diverged is not None:
             self._answer_all(calls, refusals.quarantined())
             return
         for call in calls:
@@ -265,7 +264,7 @@ class Replica:
                 assert_never(call)
 
     def _take_write(self, call: WriteCall) -> None:
-        if not self.leads:
+        if not self.raft.leads:
             self._answer(call.reply_to, refusals.not_leader(self.raft.leader_id))
         elif self._no_room is not None:
             self._answer(call.reply_to, self._no_room)
@@ -330,9 +329,9 @@ class Replica:
         self._apply_ns_left, self._answer_ns_left = costs.APPLY_NS_MAX, costs.ANSWER_NS_MAX
         ready = self._run_pass(wall_ns)
         persists: tuple[Persist, ...] = () if ready.persist is None else (ready.persist,)
-        for _ in range(PASSES_MAX - 1):
-            if not (self._reads.needs_new_round or (self._writes.queued and self._may_propose)):
-                break
+        passes = 1
+        while (self._reads.needs_new_round or (self._writes.queued and self._may_propose)) and passes < PASSES_MAX:
+            passes += 1
             later = self._run_pass(wall_ns)
             persists = persists if later.persist is None else (*persists, later.persist)
             ready = _join(ready, later)
@@ -352,13 +351,11 @@ class Replica:
         self._has_ticked = False
         due = self.snapshots.take(self.ledger) if self.snapshots.is_due else None
         chunks, received = ready.chunks_wanted, ready.chunks_received
-        if not (
-            sends or persists or events or more or self._replies or due or chunks or received or self._history.asked
-        ):
-            return NO_EFFECTS
-        return Effects(
-            sends, persists, self._take_replies(), events, due, chunks, received, more, wanted=self._history.take()
-        )
+        wanted = self._history.take() if self._history.asked else ()
+        replies = self._take_replies() if self._replies else ()
+        if sends or persists or replies or events or more or due or chunks or received or wanted:
+            return Effects(sends, persists, replies, events, due, chunks, received, more, None, wanted)
+        return NO_EFFECTS
 
     def _take_replies(self) -> tuple[Reply, ...]:
         replies, self._replies = tuple(self._replies), []
@@ -375,7 +372,7 @@ class Replica:
             or self._must_apply
             or len(backlog) >= GATHERED_ENTRIES_MAX
             or len(backlog[-1].body) > GATHERED_BYTES_MAX
-            or self.leads
+            or self.raft.leads
         )
 
     def _ready_in_quarantine(self) -> Effects:
@@ -404,24 +401,25 @@ class Replica:
                 self._upgrade.raise_in_new_cluster()  # before the first write is proposed
             if self._writes.queued and self.raft.can_serve:
                 self._proposer.propose_queued(wall_ns, self.ledger.last_time_ns, self.versions.now, self._answer)
-        if self._reads.needs_new_round and (read_id := self._reads.start_round(self._now_ns)) is not None:
+        reads = self._reads
+        if reads.needs_new_round and (read_id := reads.start_round(self._now_ns)) is not None:
             self.raft.request_read(read_id)
         if self._member_changes.calls:
             self._member_changes.follow(self._now_ns, self._answer)
         ready = self.raft.ready()
         # Most turns only exchange heartbeats and acknowledgements: then there is nothing to apply or to answer.
-        if (
-            self.waiting_calls
-            or self._applier.backlog
-            or ready.committed
-            or ready.events
-            or ready.read_states
-            or ready.reads_refused
-        ):
-            self._handle_ready(ready)
+        if self._applier.backlog or ready.committed or ready.events:
+            self._follow_log(ready)
+        for state in ready.read_states:
+            reads.confirmed(state.read_id, state.index)
+        for refused in ready.reads_refused:
+            self._answer_all(reads.refused(refused.read_id), refusals.read_not_confirmed(self.raft.leader_id))
+        if reads.waiting or reads.answerable or reads.refresh is not None:
+            self._answer_reads()
         return ready
 
-    def _handle_ready(self, ready: Ready) -> None:
+    def _follow_log(self, ready: Ready) -> None:
+        """Apply what is committed, and answer the calls that depend on who leads."""
         backlog = self._applier.backlog
         backlog.extend(ready.committed)  # before `_role_changed`, which does not fail writes that are committed
         for event in ready.events:
@@ -429,23 +427,17 @@ class Replica:
                 self._role_changed(event)
             elif isinstance(event, LeadershipTransferAborted):
                 self._leadership_transfer.aborted(event, self.raft.node_id, self._answer)
-        self._leadership_transfer.follow(self.raft, self._answer)
+        if ready.events:
+            self._leadership_transfer.follow(self.raft, self._answer)
         if backlog and not self._gathers:
             # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It delays only
             # once, or a stream of writes could delay it forever.
-            if ready.persist is None or self._must_apply or self.leads:
+            if ready.persist is None or self._must_apply or self.raft.leads:
                 self._apply()
             self._must_apply = bool(backlog)
         if not self._may_propose:
             # The no-op is committed (`can_serve`) and applied (no backlog): every earlier timestamp is known.
             self._may_propose = self.raft.can_serve and not backlog
-        for state in ready.read_states:
-            self._reads.confirmed(state.read_id, state.index)
-        for refused in ready.reads_refused:
-            for call in self._reads.refused(refused.read_id):
-                self._answer(call.reply_to, refusals.read_not_confirmed(self.raft.leader_id))
-        if self._reads.count or self._reads.refresh is not None:
-            self._answer_reads()
 
     def _apply(self) -> None:
         self._apply_ns_left = self._applier.apply(self._apply_ns_left, self._replies)

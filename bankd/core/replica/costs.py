@@ -40,13 +40,14 @@ def applying_ns(body_bytes: int, commands: int, reversals: int) -> int:
 
 def answering_ns(result: Result, account_count: int) -> int:
     """Return the time to answer one read with `result`, with `account_count` accounts in the ledger."""
-    if isinstance(result, ReadDone) and isinstance(result.answer, AccountsPage):
+    if not isinstance(result, ReadDone):
+        return READ_NS + (DIGEST_ACCOUNT_NS * account_count if isinstance(result, DigestReport) else 0)
+    page = result.answer
+    if isinstance(page, AccountsPage):
         runs = account_count // RUN_IDS_MAX + 1
-        return READ_NS + PAGE_RUN_NS * runs + PAGE_ACCOUNT_NS * len(result.answer.records)
-    if isinstance(result, ReadDone) and isinstance(result.answer, TransfersPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(result.answer.records) + PAGE_ROW_NS * result.answer.rows_read
-    if isinstance(result, ReadDone) and isinstance(result.answer, ChangesPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(result.answer.changes)
-    if isinstance(result, DigestReport):
-        return READ_NS + DIGEST_ACCOUNT_NS * account_count
+        return READ_NS + PAGE_RUN_NS * runs + PAGE_ACCOUNT_NS * len(page.records)
+    if isinstance(page, TransfersPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_ROW_NS * page.rows_read
+    if isinstance(page, ChangesPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
     return READ_NS

@@ -5,7 +5,6 @@ Deadlines are nanoseconds of the driver's monotonic clock.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 import attrs
 
@@ -25,7 +24,8 @@ ReplyTo = object
 PeerMessage = Message | DigestNotice  # all that nodes say to each other
 
 
-class WriteCall(NamedTuple):  # one per write on the hot path, hence a plain tuple
+@frozen
+class WriteCall:
     """A valid command. `raw` is its bytes, already framed for the body of a log entry. `version`: the cluster version under which
     `command` was decoded from them.
     """

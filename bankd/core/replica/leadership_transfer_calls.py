@@ -30,7 +30,7 @@ class LeadershipTransfer:
                 refusals.leadership_not_moved("another leadership transfer is in progress", raft.leader_id),
             )
             return
-        if call.target == raft.node_id and raft.role is Role.LEADER:
+        if call.target == raft.node_id and raft.leads:
             answer(call.reply_to, LeadershipMoved(raft.node_id, raft.term))
             return
         try:

@@ -27,7 +27,6 @@ import attrs
 from bankd.core.raft.core import ChangeRefused, Raft
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
-from bankd.core.raft.ready import Role
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall
 from bankd.core.replica.events import ChangeCall
@@ -75,7 +74,7 @@ def _are_opposites(one: ChangeCall, other: ChangeCall) -> bool:
 
 def advance(raft: Raft, call: ChangeCall) -> MembershipReport | Refusal:
     """Take the next step of a change, if one is possible now, and report the progress."""
-    if raft.role is not Role.LEADER:
+    if not raft.leads:
         return refusals.not_leader(raft.leader_id)
     now = raft.configuration
     if demoted := sorted(one.node_id for one in call.add if one.is_learner and one.node_id in now.voters):

@@ -6,6 +6,8 @@ log, whatever the wall clock says (K15): each is later than that of the last app
 
 from collections.abc import Sequence
 
+import attrs
+
 from bankd.core.raft.core import NotLeader, ProposalRefused, Raft
 from bankd.core.raft.messages import EntryType
 from bankd.core.replica import refusals
@@ -34,8 +36,12 @@ class Proposer:
             self._propose(calls, stamp, version, answer)
 
     def _propose(self, calls: Sequence[WriteCall], stamp: TimeNs, version: int, answer: AnswerCall) -> None:
-        body = self._codec.encode_head(stamp, version) + b"".join([call.raw for call in calls])
-        if {call.version for call in calls} != {version}:
+        parts, is_outdated = [self._codec.encode_head(stamp, version)], False
+        for call in calls:
+            parts.append(call.raw)
+            is_outdated |= call.version != version
+        body = b"".join(parts)
+        if is_outdated:
             calls = self._decode_again(calls, body)
         try:
             index = self._raft.propose([(EntryType.COMMANDS, body)])
@@ -51,4 +57,4 @@ class Proposer:
         """Return the calls as the other nodes read them in this entry: the cluster version was raised while they waited."""
         batch = self._codec.decode(body, self._codec.version_max)
         decoded = zip(calls, batch.commands, strict=True)
-        return [call._replace(command=command, version=batch.version) for call, command in decoded]
+        return [attrs.evolve(call, command=command, version=batch.version) for call, command in decoded]

@@ -82,7 +82,8 @@ class Reads:
         self._calls_max = calls_max
         self._queued: list[ReadCall] = []
         self._round: Round | None = None
-        self._waiting: list[IndexWait] = []  # a heap by index; each has at least one call
+        self.needs_new_round = False  # `start_round` would start one
+        self.waiting: list[IndexWait] = []  # a heap by index; each has at least one call
         self.refresh: IndexWait | None = None  # a round without calls, which only updates the age
         self.answerable: deque[Waiter] = deque()  # `take_answerable` returns them
         self.in_files: dict[Wanted, list[FiledRead]] = {}  # reads that wait for the driver; at least one for each
@@ -91,11 +92,6 @@ class Reads:
         self._refresh_wanted = False
         self._fresh_as_of_ns: int | None = None
         self.count = 0
-
-    @property
-    def needs_new_round(self) -> bool:
-        """Whether `start_round` would start one."""
-        return self._round is None and (bool(self._queued) or self._refresh_wanted)
 
     @property
     def has_round(self) -> bool:
@@ -137,6 +133,7 @@ class Reads:
             self._wait_for(call.index, [call])
         elif self.needs_round(call.mode, now_ns):
             self._queued.append(call)
+            self.needs_new_round = self._round is None
         elif isinstance(call.mode, AtLeast):
             self._wait_for(call.mode.index, [call])
         else:
@@ -144,6 +141,10 @@ class Reads:
             # One such round is enough for a node that lags behind: later ones would have later indexes.
             if isinstance(call.mode, Stale) and self.refresh is None:
                 self._refresh_wanted |= self.age_ms(now_ns) * NS_PER_MS > REFRESH_AFTER_NS
+                self._check_new_round()
+
+    def _check_new_round(self) -> None:
+        self.needs_new_round = self._round is None and (bool(self._queued) or self._refresh_wanted)
 
     def start_round(self, now_ns: int) -> int | None:
         """Start a round for all waiting reads. Return the id for `Raft.request_read`, or None."""
@@ -152,13 +153,14 @@ class Reads:
         self._last_read_id += 1
         self._round = Round(self._last_read_id, now_ns, self._queued)
         self._queued = []
-        self._refresh_wanted = False
+        self._refresh_wanted = self.needs_new_round = False
         return self._last_read_id
 
     def confirmed(self, read_id: int, index: LogIndex) -> None:
         if self._round is None or self._round.read_id != read_id:
             return  # an answer to an earlier round
         round_, self._round = self._round, None
+        self._check_new_round()
         if round_.calls:
             self._wait_for(index, round_.calls, round_.started_ns)
         elif self.refresh is None:
@@ -169,6 +171,7 @@ class Reads:
         if self._round is None or self._round.read_id != read_id:
             return []
         calls, self._round = self._round.calls, None
+        self._check_new_round()
         self.count -= len(calls)
         return calls
 
@@ -177,8 +180,8 @@ class Reads:
 
         The caller may stop early. The next call of this method then returns the rest.
         """
-        while self._waiting and self._waiting[0].index <= applied:
-            wait = heapq.heappop(self._waiting)
+        while self.waiting and self.waiting[0].index <= applied:
+            wait = heapq.heappop(self.waiting)
             self._note_freshness(wait)
             self.answerable.extend(wait.calls)
         if self.refresh is not None and self.refresh.index <= applied:
@@ -250,16 +253,17 @@ class Reads:
             return False
 
         self._queued = [call for call in self._queued if keep(call)]
+        self._check_new_round()
         self.answerable = deque([call for call in self.answerable if keep(call)])
         if self._round is not None:
             self._round.calls[:] = [call for call in self._round.calls if keep(call)]
         in_files = {wanted: [read for read in reads if keep(read)] for wanted, reads in self.in_files.items()}
         self.in_files = {wanted: reads for wanted, reads in in_files.items() if reads}
-        for wait in self._waiting:
+        for wait in self.waiting:
             wait.calls[:] = [call for call in wait.calls if keep(call)]
         if taken:
-            self._waiting = [wait for wait in self._waiting if wait.calls]
-            heapq.heapify(self._waiting)
+            self.waiting = [wait for wait in self.waiting if wait.calls]
+            heapq.heapify(self.waiting)
         self.count -= len(taken)
         return taken
 
@@ -274,9 +278,9 @@ class Reads:
         return -(-(now_ns - self._fresh_as_of_ns) // NS_PER_MS)
 
     def _note_freshness(self, wait: IndexWait) -> None:
-        if wait.started_ns is not None:
-            self._fresh_as_of_ns = max(self._fresh_as_of_ns or 0, wait.started_ns)
+        if wait.started_ns is not None and (self._fresh_as_of_ns is None or wait.started_ns > self._fresh_as_of_ns):
+            self._fresh_as_of_ns = wait.started_ns
 
     def _wait_for(self, index: LogIndex, calls: Sequence[Waiter], started_ns: int | None = None) -> None:
         self._order += 1
-        heapq.heappush(self._waiting, IndexWait(index, self._order, list(calls), started_ns))
+        heapq.heappush(self.waiting, IndexWait(index, self._order, list(calls), started_ns))

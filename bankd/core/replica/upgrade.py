@@ -15,7 +15,6 @@ raise.
 """
 
 from bankd.core.raft.core import ChangeRefused, Raft
-from bankd.core.raft.ready import Role
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall
 from bankd.core.replica.events import UpgradeCall
@@ -50,7 +49,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
     def raise_in_new_cluster(self) -> None:
         """Raise the version if this node leads, to one that every member reads. The caller has checked that the log has no command."""
         raft = self._raft
-        if raft.role is Role.LEADER and raft.configuration.version < self._version_max:
+        if raft.leads and raft.configuration.version < self._version_max:
             version = self._version_max if self._check_members() is None else self._version_of_all
             if raft.configuration.version < version:
                 self._raise_version(version)
@@ -58,7 +57,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
     def _advance(self) -> ClusterVersion | Refusal | None:
         """Take the next step, if there is one. Return how the raise ended; None: it is not committed yet."""
         raft = self._raft
-        if raft.role is not Role.LEADER:
+        if not raft.leads:
             return refusals.not_leader(raft.leader_id)
         if raft.committed_version >= self._version_max:
             return ClusterVersion(raft.committed_version, raft.committed_configuration_index)

@@ -108,7 +108,7 @@ class Writes:
             for at, call in enumerate(entry.calls):
                 if call.deadline_ns <= now_ns and call.reply_to is not None:
                     expired.append(call.reply_to)
-                    entry.calls[at] = call._replace(reply_to=None)
+                    entry.calls[at] = attrs.evolve(call, reply_to=None)
                     entry.waiting -= 1
         self.count -= len(expired)
         return expired

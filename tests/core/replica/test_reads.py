@@ -116,7 +116,7 @@ def test_rounds_whose_calls_have_all_expired_are_forgotten():  # B1
         reads.start_round(0)
         reads.confirmed(number, 100)
         assert len(reads.expire(number)) == 1
-    assert (reads.count, len(reads._waiting)) == (0, 0)
+    assert (reads.count, len(reads.waiting)) == (0, 0)
     assert ripe(reads, 100) == []
 
 
