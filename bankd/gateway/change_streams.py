@@ -40,7 +40,7 @@ class ChangeStreams:
         token = token_of(call)
         if token is None:
             return
-        caller = token or call.host
+        caller = token or call.host.address
         refusal = self._places.check(caller)
         request = refusal or decode_request(Method.LIST_CHANGES, body)
         if isinstance(request, Refusal):
@@ -80,7 +80,9 @@ class _Stream:
         self._request.wait_ms = wait_ms
         timeout_s = TIMEOUT_S_DEFAULT + wait_ms / 1000
         body = self._request.SerializeToString()
-        self.forget = self._bank.begin(Method.LIST_CHANGES, body, timeout_s, self._take, self._token, self._call.host)
+        self.forget = self._bank.begin(
+            Method.LIST_CHANGES, body, timeout_s, self._take, self._token, self._call.host.address
+        )
         self._flush()
 
     def end(self) -> None:

@@ -78,6 +78,8 @@ class NodeCalls:
         self._woken = AutoResetEvent()
         self._is_answering = False
         self._closed = False
+        self._traces = is_on()
+        self._clock = trio.lowlevel.current_clock().current_time
 
     def begin(
         self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str = "", host: str = ""
@@ -86,27 +88,23 @@ class NodeCalls:
 
         Returns what to call when the caller waits no more. A write that the node has may still take effect, once.
         """
-        self.follow_node()
-        now_s = trio.current_time()
-        call = Call(
-            method,
-            body,
-            now_s + timeout_s,
-            answer,
-            (token, host, method in WRITES),
-            _present_trace() if is_on() else b"",
-        )
+        if self._health.node is not self._node:
+            self.follow_node()
+        now_s, is_write = self._clock(), method in WRITES
+        trace = _present_trace() if self._traces else b""
+        call = Call(method, body, now_s + timeout_s, answer, (token, host, is_write), trace)
         if self._closed:
             self._fail(call, closed_error)
             return nothing
-        if method is Method.CREATE_ACCOUNT:
+        if is_write and method is Method.CREATE_ACCOUNT:
             call.name_opening(self._make_id)
-        if method in WRITES and (self._held or self._groups >= GROUPS_MAX):
+        if is_write and (self._held or self._groups >= GROUPS_MAX):
             self._hold(call)
         else:
             self._attempt(self._try, call, now_s)
-        self._due_by(call.deadline_s)
-        return partial(self._forget, call)
+        if call.deadline_s < self._due_s:
+            self._due_by(call.deadline_s)
+        return partial(self._end, call)
 
     def flush(self) -> None:
         """Let the node handle the calls that have come together. Not while it answers others: it is in the middle of a turn then."""
@@ -183,8 +181,7 @@ class NodeCalls:
         """Return why a write would not reach a leader now, or None."""
         if self._node is None:
             return STARTING
-        link = self._node.leader_link
-        has_leader = self._node.replica.leads or (link is not None and link.connected)
+        has_leader = self._node.replica.raft.leads or ((link := self._node.leader_link) is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
     def _number(self, call: Call) -> None:
@@ -222,20 +219,23 @@ class NodeCalls:
     def _send_bundles(self) -> None:
         while self._unbundled:
             caller, tried = self._unbundled.popitem()
-            calls = [call for call in tried if call.number in self._calls]  # the others have ended meanwhile
-            for first in range(0, len(calls), BUNDLE_CALLS_MAX):
-                self._send_bundle(caller, calls[first : first + BUNDLE_CALLS_MAX])
+            for call in self._bundle(caller, tried) if len(tried) > 1 else tried:
+                if call.number in self._calls:  # otherwise it has ended meanwhile
+                    self._attempt(_send_on, call, caller)
 
-    def _send_bundle(self, caller: CallerConnection, calls: Sequence[Call]) -> None:
-        try:
-            alone = caller.send_bundle(calls) if len(calls) > 1 else calls
-        except Exception:  # it shall end only the call that causes it
-            our_fault()
-            for call in calls:
-                self._refused(call, refusals.outcome_unknown(None), trio.current_time())
-            return
-        for call in alone:
-            self._attempt(_send_on, call, caller)
+    def _bundle(self, caller: CallerConnection, tried: Sequence[Call]) -> list[Call]:
+        """Send as many as possible in bundles, and return the others."""
+        waiting = [call for call in tried if call.number in self._calls]
+        alone: list[Call] = []
+        for first in range(0, len(waiting), BUNDLE_CALLS_MAX):
+            calls = waiting[first : first + BUNDLE_CALLS_MAX]
+            try:
+                alone += caller.send_bundle(calls) if len(calls) > 1 else calls
+            except Exception:  # it shall end only the call that causes it
+                our_fault()
+                for call in calls:
+                    self._refused(call, refusals.outcome_unknown(None), self._clock())
+        return alone
 
     def follow_node(self) -> None:
         """Notice that the node has restarted within its process. It loses its calls, as over a connection that breaks. Also called while there
@@ -307,8 +307,10 @@ class NodeCalls:
 
     def _end(self, call: Call) -> None:
         self._calls.pop(call.number, None)
-        self._held.pop(call, None)
-        self._leave_group(call)
+        if self._held:
+            self._held.pop(call, None)
+        if call.group is not None:
+            self._leave_group(call)
 
     def _leave_group(self, call: Call) -> None:
         """Take a write out of its group: the node has answered it, or its caller no longer waits for the answer."""
@@ -320,9 +322,6 @@ class NodeCalls:
             self._groups -= 1
             if self._held:
                 self._woken.set()
-
-    def _forget(self, call: Call) -> None:
-        self._end(call)
 
     def _fail(self, call: Call, error_for: ErrorFor) -> None:
         call.answer(call.explain(error_for))

@@ -73,9 +73,29 @@ class _InFlight:
     """The calls of one kind, writes or reads, that are not answered yet."""
 
     kind: str
+    calls_max: int
+    held_bytes_max: int
     places: Places  # by token, or else by host, so that one caller leaves room for others
     calls: int = 0
     held_bytes: int = 0
+
+    def admit(self, caller: str, body_bytes: int) -> Refusal | None:
+        """Give a call a place, or return why there is none."""
+        if self.calls >= self.calls_max:
+            return overloaded(f"{self.calls} {self.kind}", self.calls_max)
+        if self.held_bytes > self.held_bytes_max:
+            return overloaded(f"{self.held_bytes} bytes of {self.kind}", self.held_bytes_max)
+        if (refusal := self.places.check(caller)) is not None:
+            return refusal
+        self.places.take(caller)
+        self.calls += 1
+        self.held_bytes += body_bytes
+        return None
+
+    def release(self, caller: str, body_bytes: int) -> None:
+        self.places.give_back(caller)
+        self.calls -= 1
+        self.held_bytes -= body_bytes
 
 
 class RpcHandlers:
@@ -86,9 +106,8 @@ class RpcHandlers:
         self.durations = Histogram()  # of those
         self.bank = bank
         self.in_flight_max = in_flight_max
-        self._held_bytes_max = held_bytes_max
-        self._writes = _InFlight("writes", Places(in_flight_max))
-        self._reads = _InFlight("reads", Places(in_flight_max))
+        self._writes = _InFlight("writes", in_flight_max, held_bytes_max, Places(in_flight_max))
+        self._reads = _InFlight("reads", in_flight_max, held_bytes_max, Places(in_flight_max))
 
     def methods(self) -> Mapping[str, calls.Method]:
         return {
@@ -106,29 +125,24 @@ class RpcHandlers:
         token = token_of(call)
         if token is None:
             return
-        began_s = perf_counter()
         in_flight = self._writes if method in WRITES else self._reads
-        caller = token or call.host
-        refusal = self._check_room(in_flight, caller)
-        if refusal is not None:
-            self._answer(method, call, began_s, refusal)
+        host = call.host.address
+        caller = token or host
+        if (refusal := in_flight.admit(caller, len(body))) is not None:
+            self.answer(method, call, refusal, 0.0)
             return
-        waiting = _Waiting(in_flight, caller, len(body), partial(self._answer, method, call, began_s))
+        waiting = _Waiting(self, method, call, in_flight, caller, len(body), perf_counter())
         call.on_cancel = waiting.cancel
         try:
-            waiting.began(self.bank.begin(method, body, timeout_s(call.timeout_s), waiting.answer, token, call.host))
+            forget = self.bank.begin(method, body, timeout_s(call.timeout_s), waiting.answer, token, host)
         except Exception:
             waiting.answer(our_fault())
+        else:
+            if waiting.call is not None:
+                waiting.forget = forget
 
-    def _check_room(self, in_flight: _InFlight, caller: str) -> Refusal | None:
-        if in_flight.calls >= self.in_flight_max:
-            return overloaded(f"{in_flight.calls} {in_flight.kind}", self.in_flight_max)
-        if in_flight.held_bytes > self._held_bytes_max:
-            return overloaded(f"{in_flight.held_bytes} bytes of {in_flight.kind}", self._held_bytes_max)
-        return in_flight.places.check(caller)
-
-    def _answer(self, method: Method, call: Call, began_s: float, answer: bytes | Refusal) -> None:
-        self.durations.add(perf_counter() - began_s)
+    def answer(self, method: Method, call: Call, answer: bytes | Refusal, duration_s: float) -> None:
+        self.durations.add(duration_s)
         if isinstance(answer, Refusal):
             self.answered[method, answer.reason] += 1
             call.fail(to_grpc(answer))
@@ -137,60 +151,47 @@ class RpcHandlers:
             call.answer(answer)
 
 
+@attrs.define(eq=False)
 class _Waiting:
     """The place that a call has until it is answered, or its caller waits no more.
 
-    `_forget` leads back to this object, and is kept only so long. Otherwise the request would wait for the garbage collector.
+    `call` and `forget` lead back to this object, and are kept only so long. Otherwise the request would wait for the garbage collector.
     """
 
-    __slots__ = ("_body_bytes", "_caller", "_forget", "_in_flight", "_pass_on")
-
-    def __init__(self, in_flight: _InFlight, caller: str, body_bytes: int, pass_on: Answer) -> None:
-        self._forget: Forget = nothing
-        self._in_flight = in_flight
-        self._caller = caller
-        self._body_bytes = body_bytes
-        self._pass_on: Answer | None = pass_on
-        in_flight.places.take(caller)
-        in_flight.calls += 1
-        in_flight.held_bytes += body_bytes
-
-    def began(self, forget: Forget) -> None:
-        if self._pass_on is not None:
-            self._forget = forget
+    _handlers: RpcHandlers
+    _method: Method
+    call: Call | None
+    _in_flight: _InFlight
+    _caller: str
+    _body_bytes: int
+    _began_s: float
+    forget: Forget = nothing
 
     def answer(self, answer: bytes | Refusal) -> None:
-        pass_on = self._end()
-        if pass_on is not None:
-            pass_on(answer)
+        if (call := self.call) is not None:
+            self.call, self.forget = None, nothing
+            self._in_flight.release(self._caller, self._body_bytes)
+            self._handlers.answer(self._method, call, answer, perf_counter() - self._began_s)
 
     def cancel(self) -> None:
-        forget = self._forget
-        if self._end() is not None:
+        if self.call is not None:
+            forget, self.call, self.forget = self.forget, None, nothing
+            self._in_flight.release(self._caller, self._body_bytes)
             forget()
-
-    def _end(self) -> Answer | None:
-        """Give the place back, the first time."""
-        pass_on, self._pass_on, self._forget = self._pass_on, None, nothing
-        if pass_on is not None:
-            self._in_flight.places.give_back(self._caller)
-            self._in_flight.calls -= 1
-            self._in_flight.held_bytes -= self._body_bytes
-        return pass_on
 
 
 def token_of(call: Call) -> str | None:
     """The caller's token, or "". None: anyone could read it on its way, and the call has failed."""
-    token = bearer_token(call.fields)
+    value = call.fields.get(b"authorization")
+    token = "" if value is None else bearer_token(value)
     if not (call.is_readable and token.startswith(TOKEN_START)):
         return token
     call.fail(to_grpc(TOKEN_EXPOSED))
     return None
 
 
-def bearer_token(fields: Mapping[bytes, bytes]) -> str:
+def bearer_token(value: bytes) -> str:
     """The token in `authorization: Bearer TOKEN` (RFC 6750); "" if there is none. Several make one that no node knows."""
-    value = fields.get(b"authorization", b"")
     is_token = value[: len(BEARER)].lower() == BEARER
     return value[len(BEARER) :].strip().decode("ascii", "replace") if is_token else ""
 
@@ -199,7 +200,9 @@ def timeout_s(left_s: float | None) -> float:
     """How long a call may take whose caller waits for `left_s` more seconds; None: no deadline was given."""
     if left_s is None:
         return TIMEOUT_S_DEFAULT
-    return max(left_s - min(left_s * REPLY_SHARE, REPLY_MARGIN_S_MAX), TIMEOUT_S_MIN)
+    if left_s * REPLY_SHARE > REPLY_MARGIN_S_MAX:
+        return left_s - REPLY_MARGIN_S_MAX
+    return max(left_s - left_s * REPLY_SHARE, TIMEOUT_S_MIN)
 
 
 def overloaded(waiting: str, limit: int) -> Refusal:

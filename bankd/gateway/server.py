@@ -17,7 +17,8 @@ from bankd.gateway.health import SERVICE_NAME, HealthService
 from bankd.gateway.reflection import Reflection
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers, overloaded
 from bankd.grpc_server.calls import OPEN_BYTES_MAX, Service, Status
-from bankd.grpc_server.connection import FIELDS_BYTES_MAX, REQUEST_S_MAX
+from bankd.grpc_server.connection import REQUEST_S_MAX
+from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX
 from bankd.grpc_server.server import HELD_BYTES_MAX, GrpcServer
 from bankd.grpc_server.transport import NoTurns, Turns
 from bankd.tracing.setup import is_on

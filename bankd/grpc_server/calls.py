@@ -7,22 +7,22 @@ Requests may be compressed with gzip or deflate. Answers are not.
 import logging
 import zlib
 from base64 import b64encode
-from collections import defaultdict
 from collections.abc import Callable, Mapping
-from functools import partial
-from itertools import chain
+from struct import Struct
 from typing import Final
 from urllib.parse import quote
+from weakref import WeakValueDictionary
 
 import attrs
 
 from bankd.errors import Code
-from bankd.grpc_server.connection import FIELDS_BYTES_MAX, Http2Connection, Stream
-from bankd.grpc_server.frames import encode_fields
-from bankd.grpc_server.header_fields import FIELD_EXTRA_BYTES, Fields
+from bankd.grpc_server.connection import Http2Connection, Stream
+from bankd.grpc_server.frames import ResponseFrames, encode_fields
+from bankd.grpc_server.header_fields import Fields
+from bankd.grpc_server.request_head import HeadTooLarge, joined, read_head
 
-PREFIX_BYTES: Final = 5  # of a message: whether it is compressed, and its length
-TIMEOUT_CHARS_MAX: Final = 9
+PREFIX: Final = Struct(">BL")  # of a message: whether it is compressed, and its length
+PREFIX_BYTES: Final = PREFIX.size
 CALL_BYTES: Final = 1024  # of memory for an open call, without what its client sends
 FIELDS_MEMORY: Final = 4  # times the size of header fields, at most: each is several objects
 OPEN_BYTES_MAX: Final = 256 * 2**20  # of memory for all open calls: metadata, and requests that have not arrived whole
@@ -30,14 +30,14 @@ HOST_SHARE: Final = 8  # times what is left, one host may use: nearly all if it 
 UNSENT_BYTES_MAX: Final = 2**20  # of a call with many answers, whose client does not take them
 MESSAGE_CHARS_MAX: Final = 500  # of a status: quoted it has up to 12 times as many, and a frame of header fields 16 KiB
 
-# Seconds in a unit of grpc-timeout.
-_UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-
 _RESPONSE: Final = ((":status", "200"), ("content-type", "application/grpc"))
 _BEGIN: Final = encode_fields(_RESPONSE)
 _END: Final = encode_fields([("grpc-status", "0")])
+_ANSWERED: Final = ResponseFrames(_BEGIN, _END)
+_NO_FIELDS: Final[Mapping[bytes, bytes]] = {}
 _NOT_GRPC: Final = encode_fields([(":status", "415")])
 
+_OK: Final = Code.OK  # a global is faster than a member of an enum
 _COMPRESSED: Final = (b"gzip", b"deflate")
 _EITHER_FORMAT: Final = 32 + zlib.MAX_WBITS
 
@@ -73,6 +73,14 @@ class Method:
 
 
 @attrs.define(eq=False)
+class Host:
+    """A machine with connections. `open_bytes` is the part of the service's that its calls have."""
+
+    address: str
+    open_bytes: int = 0
+
+
+@attrs.define(eq=False)
 class Service:
     """What a server serves: methods by their full name, as in b"/grpc.health.v1.Health/Check"."""
 
@@ -84,23 +92,24 @@ class Service:
     too_many_fields: Status  # for a call with more than FIELDS_BYTES_MAX
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
-    open_by_host: defaultdict[str, int] = attrs.field(factory=partial(defaultdict, int))  # the part of each
+    hosts: WeakValueDictionary[str, Host] = attrs.field(factory=WeakValueDictionary)
 
-    def has_room(self, host: str) -> bool:
-        return self.open_by_host[host] <= HOST_SHARE * (self.open_bytes_max - self.open_bytes)
+    def host_at(self, address: str) -> Host:
+        return self.hosts.setdefault(address, Host(address))
 
 
 class Call(Stream):
-    """`fields` is its metadata, until its last request is handled. `on_end` is called when the call has ended.
+    """`fields` is its metadata, until its last request is handled. `timeout_s` is how long the client waits for the answer. `on_end` is
+    called when the call has ended.
 
     `on_cancel` is called if the client does not wait for the answer any more. `on_taken` is called once, when the client has taken all that `send` was given.
     """
 
     __slots__ = (
-        "_listed",
         "_method",
         "_open_bytes",
         "_received",
+        "_repeating",
         "_responding",
         "_service",
         "fields",
@@ -109,42 +118,35 @@ class Call(Stream):
         "on_cancel",
         "on_end",
         "on_taken",
+        "timeout_s",
     )
 
     def __init__(
-        self, connection: Http2Connection, number: int, service: Service, is_readable: bool, host: str = ""
+        self, service: Service, host: Host, is_readable: bool, connection: Http2Connection, number: int
     ) -> None:
-        """`is_readable`: on its way from another machine, anyone could read it. `host` is that machine."""
-        super().__init__(connection, number)
+        """`is_readable`: on its way from that machine, anyone could read it."""
+        Stream.__init__(self, connection, number)
         self.host = host
-        self.fields: Mapping[bytes, bytes] = {}
+        self.fields = _NO_FIELDS
+        self.timeout_s: float | None = None
         self.is_readable = is_readable
         self.on_cancel: Callable[[], None] | None = None
         self.on_end: Callable[[Code], None] | None = None
         self.on_taken: Callable[[], None] | None = None
-        self._listed: Fields = ()
+        self._repeating: Fields = ()
         self._service = service
         self._method: Method
         self._open_bytes = 0  # that are counted for it
         self._received = bytearray()  # of messages that are not complete
         self._responding = False
 
-    @property
-    def timeout_s(self) -> float | None:
-        """How long the client waits for the answer."""
-        value = self.fields.get(b"grpc-timeout", b"")
-        unit = _UNITS.get(value[-1:])
-        if unit is None or not value[:-1].isdigit() or len(value) > TIMEOUT_CHARS_MAX:
-            return None
-        return int(value[:-1]) * unit
-
     # What a handler says
 
     def answer(self, message: bytes) -> None:
         """Send the only answer, and end the call."""
         if not self.closed:
-            self.connection.respond(self, _BEGIN, _framed(message), _END)
-            self._ended(Code.OK)
+            self.connection.respond(self, _ANSWERED, _framed(message))
+            self._ended(_OK)
 
     def fail(self, status: Status) -> None:
         if not self.closed:
@@ -165,7 +167,7 @@ class Call(Stream):
         if not self.closed:
             self._begin_response()
             self.connection.send_data(self, b"", _END)
-            self._ended(Code.OK)
+            self._ended(_OK)
 
     def _begin_response(self) -> None:
         if not self._responding:
@@ -183,36 +185,31 @@ class Call(Stream):
     # What the client sends
 
     def begin(self, fields: Fields) -> None:
-        size = FIELD_EXTRA_BYTES * len(fields) + sum(map(len, chain.from_iterable(fields)))
-        if size > FIELDS_BYTES_MAX:
+        try:
+            head = read_head(fields)
+        except HeadTooLarge:
             self.fail(self._service.too_many_fields)
             return
-        self._listed, self.fields = fields, dict(fields)
-        is_post = self.fields.get(b":method") == b"POST"
-        if not is_post or not self.fields.get(b"content-type", b"").startswith(b"application/grpc"):
+        if head.path is None:
             self.connection.send_last_fields(self, _NOT_GRPC)
-            return
-        path = self.fields.get(b":path", b"")
-        method = self._service.methods.get(path)
-        if method is None:
-            self.fail(Status(Code.UNIMPLEMENTED, f"there is no method {path.decode(errors='replace')}"))
-            return
-        self._method = method
-        self._count(CALL_BYTES + FIELDS_MEMORY * size)
-        if not self._service.has_room(self.host):
-            self.fail(self._service.no_room)
+        elif (method := self._service.methods.get(head.path)) is None:
+            self.fail(Status(Code.UNIMPLEMENTED, f"there is no method {head.path.decode(errors='replace')}"))
+        else:
+            self._method, self.timeout_s = method, head.timeout_s
+            self.fields, self._repeating = head.fields, head.repeating
+            self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
     def receive(self, data: bytes) -> None:
-        if self.client_ended and not self._received and data[:1] == b"\0" and _size(data) == len(data) - PREFIX_BYTES:
+        size = len(data) - PREFIX_BYTES
+        if self.client_ended and not self._received and size >= 0 and PREFIX.unpack_from(data) == (False, size):
             self._handle(data[PREFIX_BYTES:])  # nearly always
             if self._method.takes_many:
                 self.end()
             return
         self._received += data
-        self._count(len(data))
-        if not self._service.has_room(self.host):
-            self.fail(self._service.no_room)
-        elif len(self._received) >= PREFIX_BYTES and _size(self._received) > self._service.request_bytes_max:
+        if not self._take_room(len(data)):
+            return
+        if len(self._received) >= PREFIX_BYTES and _size(self._received) > self._service.request_bytes_max:
             self.fail(self._service.refuse_size(_size(self._received)))
         elif self._method.takes_many:
             self._take_many()
@@ -261,14 +258,13 @@ class Call(Stream):
             self.end()
 
     def _handle(self, message: bytes) -> None:
-        # Not before: a few bytes can repeat large fields, and no request may follow.
-        if len(self.fields) < len(self._listed):
-            self.fields = _joined(self._listed)
-        path = self.fields[b":path"]
+        if self._repeating:  # not before: a few bytes can repeat large fields, and no request may follow
+            self.fields = joined(self._repeating)
+        fields = self.fields
         try:
             self._method.handle(self, message)
         except Exception:  # one call's supervisor: a bug must not end the others
-            _log.exception("call_failed method=%s", path.decode(errors="replace"))
+            _log.exception("call_failed method=%s", fields[b":path"].decode())
             self.fail(Status(Code.INTERNAL, "the server failed; its log says why"))
         if not self._method.takes_many:
             self._forget_request()
@@ -306,35 +302,32 @@ class Call(Stream):
     def _forget_request(self) -> None:
         """An answer may take long, and a client may never take it. Until then only the call itself needs memory."""
         self._received.clear()
-        self._listed, self.fields = (), {}
+        self.fields, self._repeating = _NO_FIELDS, ()
         if not self.closed:
             self._count(CALL_BYTES - self._open_bytes)
 
     def release(self) -> None:
         self._count(-self._open_bytes)
 
-    def _count(self, more: int) -> None:
+    def _take_room(self, size: int) -> bool:
+        """Count so many bytes more. Return False if there is no room for them: then the call has failed."""
+        self._count(size)
         service = self._service
+        if self.host.open_bytes <= HOST_SHARE * (service.open_bytes_max - service.open_bytes):
+            return True
+        self.fail(service.no_room)
+        return False
+
+    def _count(self, more: int) -> None:
         self._open_bytes += more
-        service.open_bytes += more
-        if of_host := service.open_by_host[self.host] + more:
-            service.open_by_host[self.host] = of_host
-        else:
-            del service.open_by_host[self.host]
+        self.host.open_bytes += more
+        self._service.open_bytes += more
 
 
 def _framed(message: bytes) -> bytes:
-    return b"\0" + len(message).to_bytes(4, "big") + message
+    return PREFIX.pack(False, len(message)) + message
 
 
 def _size(received: bytes | bytearray) -> int:
     """As the prefix of a message has it."""
     return int.from_bytes(received[1:PREFIX_BYTES], "big")
-
-
-def _joined(fields: Fields) -> Mapping[bytes, bytes]:
-    """Several fields of one name are one (RFC 9110, 5.3)."""
-    values = defaultdict[bytes, list[bytes]](list)
-    for name, value in fields:
-        values[name].append(value)
-    return {name: b",".join(several) for name, several in values.items()}

@@ -23,7 +23,6 @@ from bankd.grpc_server.frames import (
     END_STREAM,
     FRAME_BYTES_MAX,
     GOAWAY,
-    HEAD,
     HEADERS,
     NUMBER,
     PADDED,
@@ -39,6 +38,7 @@ from bankd.grpc_server.frames import (
     WINDOW_UPDATE,
     Broken,
     ErrorCode,
+    ResponseFrames,
     Setting,
     encode_frame,
     encode_goaway,
@@ -46,15 +46,15 @@ from bankd.grpc_server.frames import (
     encode_settings,
     encode_window_update,
 )
-from bankd.grpc_server.header_fields import FieldDecoder, Fields
+from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX, FieldDecoder, Fields
 from bankd.grpc_server.reader import FrameReader, without_padding
 
 STREAMS_MAX: Final = 20_000
 STREAM_WINDOW_BYTES: Final = 4 * 2**20
 CONNECTION_WINDOW_BYTES: Final = 16 * 2**20
+RENEWED_BELOW_BYTES: Final = CONNECTION_WINDOW_BYTES // 2
 HELD_BYTES_MAX: Final = 64 * 2**20
 TRIES_MAX: Final = 5 * STREAMS_MAX
-FIELDS_BYTES_MAX: Final = 8 * 2**10  # as most servers of gRPC have it
 REQUEST_S_MAX: Final = 60  # for a request to arrive whole
 LEAVE_S_MAX: Final = 3  # for the client to take what a watch has sent, when the connection is to end
 SENT_FRAME_BYTES_MAX: Final = 64 * 2**10  # a client may allow larger ones; then one answer would hold up all others
@@ -145,7 +145,7 @@ class Http2Connection:
         self.idle_s = 0  # since it had a call that ends by itself
         self._make_stream = make_stream
         self._on_output = on_output
-        self._reader = FrameReader()
+        self.reader = FrameReader()
         self._decoder = FieldDecoder()
         self._greeting = _GREETING  # the first thing that is sent, once the client has shown that it speaks HTTP/2
         self._pong = b""  # the answer to a BANDWIDTH_PING, which waits
@@ -167,12 +167,7 @@ class Http2Connection:
     @property
     def greeted(self) -> bool:
         """Whether the client has shown that it speaks HTTP/2."""
-        return self._reader.greeted
-
-    @property
-    def incomplete_bytes(self) -> int:
-        """Of frames that have not arrived whole."""
-        return self._reader.held_bytes
+        return self.reader.greeted
 
     def write(self, data: bytes) -> None:
         if not self.output:
@@ -278,25 +273,17 @@ class Http2Connection:
         if self.held_bytes > HELD_BYTES_MAX:
             self._fail_unread()
 
-    def respond(self, stream: Stream, fields: bytes, data: bytes, trailers: bytes) -> None:
+    def respond(self, stream: Stream, frames: ResponseFrames, data: bytes) -> None:
         """Send a whole response. Nearly always the windows have room for it."""
-        size, number = len(data), stream.number
-        room = min(self._send_window, self._stream_window + stream.credit, self._frame_bytes_max)
-        if size > room or not stream.client_ended or not self._has_sent_fields:
-            self.send_fields(stream, fields)
-            self.send_data(stream, data, trailers)
-            return
-        self._send_window -= size
-        response = (
-            HEAD.pack(0, len(fields), HEADERS, END_HEADERS, number),
-            fields,
-            HEAD.pack(size >> 8, size & 0xFF, DATA, 0, number),
-            data,
-            HEAD.pack(0, len(trailers), HEADERS, END_HEADERS | END_STREAM, number),
-            trailers,
-        )
-        self.write(b"".join(response))
-        self._close(stream)
+        size = len(data)
+        has_room = size <= self._send_window and size <= self._stream_window + stream.credit
+        if has_room and size <= self._frame_bytes_max and stream.client_ended and self._has_sent_fields:
+            self._send_window -= size
+            self.write(frames.encode(stream.number, data))
+            self._close(stream)
+        else:
+            self.send_fields(stream, frames.fields)
+            self.send_data(stream, data, frames.trailers)
 
     def make_room(self, stream: Stream, size: int) -> None:
         """Let the client send so many bytes more on a stream that goes on."""
@@ -371,7 +358,7 @@ class Http2Connection:
         if self.finished:
             return
         try:
-            for kind, flags, number, body in self._reader.read(data):
+            for kind, flags, number, body in self.reader.read(data):
                 if kind == HEADERS:
                     self._take_fields(flags, number, self._decoder.decode(body))
                 elif kind == DATA:
@@ -402,42 +389,36 @@ class Http2Connection:
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
         """`fields` is None if the request is malformed."""
-        stream = self.streams.get(number)
-        if stream is not None and (fields is None or not flags & END_STREAM):
-            self._reset(stream, ErrorCode.PROTOCOL_ERROR)
-        elif stream is not None:  # trailers, which say nothing in gRPC
-            self._receive_on(stream, flags, b"")
-        elif number % 2 == 0:
-            raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not a client's")
-        elif not self._takes_streams:
+        if number <= self._last_stream or not number & 1 or not self._takes_streams:
+            self._take_later_fields(flags, number, fields)
             return
-        elif number > self._last_stream:
-            self._last_stream = number
-            if fields is None:
-                self.write(encode_reset(number, ErrorCode.PROTOCOL_ERROR))
-            else:
-                self._open(flags, number, fields)
-        elif fields and fields[0][0].startswith(b":"):  # otherwise trailers, which were on their way
-            raise Broken(ErrorCode.PROTOCOL_ERROR, f"a second call on stream {number}")
-
-    def _open(self, flags: int, number: int, fields: Fields) -> None:
-        if len(self.streams) >= STREAMS_MAX:
-            self.write(encode_reset(number, ErrorCode.REFUSED_STREAM))
+        self._last_stream = number
+        if fields is None or len(self.streams) >= STREAMS_MAX:
+            self.write(encode_reset(number, ErrorCode.PROTOCOL_ERROR if fields is None else ErrorCode.REFUSED_STREAM))
             return
         self.idle_s = 0
         stream = self.streams[number] = self._make_stream(self, number)
         stream.begin(fields)
         if flags & END_STREAM and not stream.closed:
-            self._receive_on(stream, flags, b"")
+            self._take_data(END_STREAM, number, b"")
+
+    def _take_later_fields(self, flags: int, number: int, fields: Fields | None) -> None:
+        """Those that open no stream."""
+        stream = self.streams.get(number)
+        if stream is not None and (fields is None or not flags & END_STREAM):
+            self._reset(stream, ErrorCode.PROTOCOL_ERROR)
+        elif stream is not None:  # trailers, which say nothing in gRPC
+            self._take_data(END_STREAM, number, b"")
+        elif not number & 1:
+            raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not a client's")
+        elif self._takes_streams and fields and fields[0][0].startswith(b":"):  # otherwise they were on their way
+            raise Broken(ErrorCode.PROTOCOL_ERROR, f"a second call on stream {number}")
 
     def _take_data(self, flags: int, number: int, body: bytes) -> None:
         size = len(body)
         self._receive_window -= size
-        if self._receive_window < 0:
-            raise Broken(ErrorCode.FLOW_CONTROL_ERROR, "more data than the connection has room for")
-        if self._receive_window < CONNECTION_WINDOW_BYTES // 2:
-            self.write(encode_window_update(0, CONNECTION_WINDOW_BYTES - self._receive_window))
-            self._receive_window = CONNECTION_WINDOW_BYTES
+        if self._receive_window < RENEWED_BELOW_BYTES:
+            self._renew_window()
         if flags & PADDED:
             body = without_padding(body)
         stream = self.streams.get(number)
@@ -447,17 +428,17 @@ class Http2Connection:
         stream.receive_window -= size
         if stream.receive_window < 0:
             self._reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
-        else:
-            self._receive_on(stream, flags, body)
-
-    def _receive_on(self, stream: Stream, flags: int, body: bytes) -> None:
-        if stream.client_ended:
+        elif stream.client_ended:
             self._reset(stream, ErrorCode.STREAM_CLOSED)
-            return
-        if flags & END_STREAM:
-            stream.client_ended = True
-        if stream.trailers is None:  # otherwise it has its whole answer
-            stream.receive(body)
+        else:
+            stream.client_ended = flags & END_STREAM != 0
+            if stream.trailers is None:  # otherwise it has its whole answer
+                stream.receive(body)
+
+    def _renew_window(self) -> None:
+        """So no frame is ever larger than the connection's window."""
+        self.write(encode_window_update(0, CONNECTION_WINDOW_BYTES - self._receive_window))
+        self._receive_window = CONNECTION_WINDOW_BYTES
 
     def _take_window_update(self, number: int, body: bytes) -> None:
         size = _number(body) & WINDOW_BYTES_MAX

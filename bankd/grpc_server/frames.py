@@ -10,6 +10,7 @@ from hpack import Encoder, NeverIndexedHeaderTuple
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"  # what a client sends first
 
 HEAD: Final = Struct(">HBBBL")  # of a frame: its length in 24 bits, its kind, its flags, its stream
+HEAD_BYTES: Final = HEAD.size
 FRAME_BYTES_MAX: Final = 16_384  # that this server accepts; no client sends larger ones unless it is allowed to
 WINDOW_BYTES_DEFAULT: Final = 65_535
 WINDOW_BYTES_MAX: Final = 2**31 - 1
@@ -67,6 +68,7 @@ class Broken(Exception):
         self.code = code
 
 
+_STREAM_AT: Final = HEAD_BYTES - NUMBER.size
 _ENCODER: Final = Encoder()
 
 
@@ -80,6 +82,23 @@ def encode_fields(fields: Iterable[tuple[str, str]]) -> bytes:
     return _ENCODER.encode(
         [NeverIndexedHeaderTuple(name.encode(), value.encode()) for name, value in fields], huffman=False
     )
+
+
+class ResponseFrames:
+    """The three frames of a response that has these fields before its data, and these trailers after it."""
+
+    def __init__(self, fields: bytes, trailers: bytes) -> None:
+        self.fields, self.trailers = fields, trailers
+        first, last = (
+            encode_frame(HEADERS, END_HEADERS, 0, fields),
+            encode_frame(HEADERS, END_HEADERS | END_STREAM, 0, trailers),
+        )
+        self._first, self._last = first[:_STREAM_AT], last[:_STREAM_AT]
+
+    def encode(self, stream: int, data: bytes) -> bytes:
+        number = NUMBER.pack(stream)
+        size = (len(data) << 16).to_bytes(_STREAM_AT)  # the kind DATA is 0, and it has no flags
+        return b"".join((self._first, number, self.fields, size, number, data, self._last, number, self.trailers))
 
 
 def encode_settings(settings: dict[Setting, int]) -> bytes:

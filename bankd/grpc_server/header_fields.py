@@ -5,7 +5,7 @@ deadline write a new `grpc-timeout` into nearly every one.
 """
 
 import re
-from collections.abc import Sequence
+from functools import lru_cache
 from typing import Final
 
 from hpack import HPACKError
@@ -15,8 +15,9 @@ from hpack.table import HeaderTable
 from bankd.grpc_server.frames import Broken, ErrorCode
 
 Field = tuple[bytes, bytes]
-Fields = Sequence[Field]
+Fields = tuple[Field, ...]
 
+FIELDS_BYTES_MAX: Final = 8 * 2**10  # of one call, as most servers of gRPC have it
 BLOCK_BYTES_MAX: Final = 64 * 2**10  # of an encoded block, and of the decoded fields after those of ALL_FROM_TABLE
 TABLE_BYTES_MAX: Final = 4096  # the default of HTTP/2, which this server keeps
 FIELD_EXTRA_BYTES: Final = 32  # that a field counts beyond its name and value (4.1)
@@ -41,11 +42,15 @@ _STATIC_TABLE: Final[Fields] = (MALFORMED, *HeaderTable.STATIC_TABLE)  # indexes
 _NEWEST: Final = len(_STATIC_TABLE)
 _NUMBER_BITS_MAX: Final = 28
 
+# The timeouts of a program's calls differ by microseconds, so the same ones come again and again. No token is so short.
+_SHORT_BYTES_MAX: Final = 8
+_decode_short: Final = lru_cache(maxsize=1024)(decode_huffman)
+
 
 class FieldDecoder:
     def __init__(self) -> None:
         self._table = [*_STATIC_TABLE]  # by index, as the client sent them
-        self._checked = [*_STATIC_TABLE]  # the same, or MALFORMED
+        self._checked = [MALFORMED] * INDEXED + self._table  # the same, or MALFORMED, by INDEXED plus index
         self._table_bytes = 0
         self._table_bytes_max = TABLE_BYTES_MAX
         self._saw_malformed = False
@@ -53,17 +58,17 @@ class FieldDecoder:
     def decode(self, block: bytes) -> Fields | None:
         """Return None if a name or a value is malformed (RFC 9113, 8.2). Raises Broken."""
         named = found[0] if (found := ALL_FROM_TABLE.match(block)) else b""
-        codes, checked = map(sum, FROM_TABLE.findall(named)) if LONG_INDEX in named else named, self._checked
+        codes = map(sum, FROM_TABLE.findall(named)) if LONG_INDEX in named else named
         try:
-            fields = [checked[code - INDEXED] for code in codes]
+            fields = tuple(map(self._checked.__getitem__, codes))
             if len(named) < len(block):
-                self._decode_rest(block, len(named), fields)
+                fields = self._decode_rest(block, len(named), [*fields])
         except IndexError:
             raise _broken("header fields are cut off, or name one that the table does not have") from None
         return None if self._saw_malformed and MALFORMED in fields else fields
 
-    def _decode_rest(self, block: bytes, at: int, fields: list[Field]) -> None:
-        """Raises IndexError and Broken."""
+    def _decode_rest(self, block: bytes, at: int, fields: list[Field]) -> Fields:
+        """Return `fields` and those from `at` on. Raises IndexError and Broken."""
         size = 0
         while at < len(block):
             first = block[at]
@@ -71,7 +76,7 @@ class FieldDecoder:
                 index, at = _number(block, at, INDEXED)
                 if not index:
                     raise _broken("a field with index 0")
-                field, checked = self._table[index], self._checked[index]
+                field, checked = self._table[index], self._checked[INDEXED + index]
             elif first & NEW_ENTRY or not first & TABLE_SIZE:
                 field, at = self._written_out(block, at, first & NEW_ENTRY or NEVER_INDEXED)
                 checked = self._check(field)
@@ -87,6 +92,7 @@ class FieldDecoder:
             size += _size(field)
             if size > BLOCK_BYTES_MAX:
                 raise _broken(f"header fields of more than {BLOCK_BYTES_MAX} bytes")
+        return tuple(fields)
 
     def _written_out(self, block: bytes, at: int, flag: int) -> tuple[Field, int]:
         index, at = _number(block, at, flag)
@@ -102,7 +108,7 @@ class FieldDecoder:
 
     def _add(self, field: Field, checked: Field) -> None:
         self._table.insert(_NEWEST, field)
-        self._checked.insert(_NEWEST, checked)
+        self._checked.insert(INDEXED + _NEWEST, checked)
         self._table_bytes += _size(field)
         self._drop_oldest()
 
@@ -135,8 +141,10 @@ def _text(block: bytes, at: int) -> tuple[bytes, int]:
     text = block[begin : begin + size]
     if len(text) < size:
         raise _broken("header fields are cut off")
+    if not block[at] & HUFFMAN:
+        return text, begin + size
     try:
-        return decode_huffman(text) if block[at] & HUFFMAN else text, begin + size
+        return _decode_short(text) if size <= _SHORT_BYTES_MAX else decode_huffman(text), begin + size
     except HPACKError as error:
         raise _broken(str(error)) from None
 

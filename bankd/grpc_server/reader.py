@@ -1,6 +1,5 @@
 """Cut what a client sends into frames (RFC 9113, 4)."""
 
-from collections.abc import Iterator
 from typing import Final
 
 from bankd.grpc_server.frames import (
@@ -9,6 +8,7 @@ from bankd.grpc_server.frames import (
     FRAME_BYTES_MAX,
     HAS_PRIORITY,
     HEAD,
+    HEAD_BYTES,
     HEADERS,
     PADDED,
     PREFACE,
@@ -28,18 +28,16 @@ class FrameReader:
     def __init__(self) -> None:
         self.greeted = False  # the client has sent the preface
         self._incomplete = b""  # the beginning of a frame
-        self._block: tuple[int, int, bytearray] | None = (
-            None  # a HEADERS frame that goes on: its flags, stream and body
-        )
+        self._block: tuple[int, int, bytearray] | None = None  # flags, stream and body of a HEADERS frame that goes on
         self.held_bytes = 0  # of a frame, and of header fields, that have not arrived whole
 
-    def read(self, data: bytes) -> Iterator[Frame]:
-        """Whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
+    def read(self, data: bytes) -> list[Frame]:
+        """Return the whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
         if self._incomplete:
             data = self._incomplete + data
-        start = 0 if self.greeted else self._take_preface(data)
-        end = len(data) if self.greeted else 0
-        while (begin := start + HEAD.size) <= end:
+        frames: list[Frame] = []
+        start, end = (0, len(data)) if self.greeted else self._take_preface(data)
+        while (begin := start + HEAD_BYTES) <= end:
             high, low, kind, flags, number = HEAD.unpack_from(data, start)
             size = high << 8 | low
             if size > FRAME_BYTES_MAX:
@@ -49,17 +47,19 @@ class FrameReader:
             start = begin + size
             frame = kind, flags, number & STREAM_MAX, data[begin:start]
             if self._block is None and (flags & _LAYOUT == END_HEADERS if kind == HEADERS else kind != CONTINUATION):
-                yield frame
+                frames.append(frame)
             elif (whole := self._take_headers(*frame)) is not None:
-                yield whole
+                frames.append(whole)
         self._incomplete = data[start:]
         self.held_bytes = len(self._incomplete) + (len(self._block[2]) if self._block else 0)
+        return frames
 
-    def _take_preface(self, data: bytes) -> int:
+    def _take_preface(self, data: bytes) -> tuple[int, int]:
+        """Return where the frames in `data` begin and end."""
         if not PREFACE.startswith(data[: len(PREFACE)]):
             raise Broken(ErrorCode.PROTOCOL_ERROR, "this port speaks gRPC, which needs HTTP/2")
         self.greeted = len(data) >= len(PREFACE)
-        return len(PREFACE) if self.greeted else 0
+        return (len(PREFACE), len(data)) if self.greeted else (0, 0)
 
     def _take_headers(self, kind: int, flags: int, number: int, body: bytes) -> Frame | None:
         """Return the whole frame, or None if it goes on."""

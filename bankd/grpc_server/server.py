@@ -13,7 +13,6 @@ from heapq import nlargest
 from math import inf
 from operator import attrgetter
 from random import uniform
-from selectors import EVENT_READ, DefaultSelector
 from ssl import SSLContext
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ from bankd.errors import AddressUnusable
 from bankd.grpc_server.calls import HOST_SHARE, Call, Service
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.transport import NoTurns, Transport, Turns
+from bankd.selector import READ, make_selector
 from bankd.tls.session import TlsSession
 
 BACKLOG: Final = 1024  # after a restart all clients connect at once
@@ -70,7 +70,8 @@ class GrpcServer:
         self._on_received = on_received
         self._held_bytes_max = held_bytes_max
         self._turns = turns
-        self._selector = DefaultSelector()
+        self._selector = make_selector()
+        self._on_ready: dict[int, Callable[[int], None]] = {}  # by descriptor; gets the events
         self._listeners: list[_Listener] = []
         self._resting: list[_Listener] = []  # they could not accept: mostly the process has too many open files
         self._connections: dict[Transport, float] = {}  # and until when they may last
@@ -95,7 +96,8 @@ class GrpcServer:
         for one in listening:
             listener = _Listener(one, tls_context)
             self._listeners.append(listener)
-            self._selector.register(one, EVENT_READ, partial(self._accept, listener))
+            self._on_ready[one.fileno()] = partial(self._accept, listener)
+            self._selector.register(one.fileno(), READ)
         return int(listening[0].getsockname()[1])
 
     async def run(self) -> None:
@@ -104,8 +106,9 @@ class GrpcServer:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._check_connections)
                 nursery.start_soon(self._send_late_output)
+                descriptor = self._selector.fileno()
                 while True:
-                    await trio.lowlevel.wait_readable(self._selector)
+                    await trio.lowlevel.wait_readable(descriptor)
                     self.together(self._receive)
         finally:
             self._close_listeners()
@@ -156,8 +159,9 @@ class GrpcServer:
 
     def _receive(self) -> None:
         self._turns.begin()
-        for key, events in self._selector.select(0):
-            key.data(events)
+        for descriptor, events in self._selector.poll(0, len(self._on_ready) or 1):
+            if on_ready := self._on_ready.get(descriptor):  # otherwise it was closed in this pass
+                on_ready(events)
         self._on_received()
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:
@@ -167,7 +171,7 @@ class GrpcServer:
             except BlockingIOError:
                 return
             except OSError:
-                self._selector.unregister(listener.socket)
+                self._selector.unregister(listener.socket.fileno())
                 self._resting.append(listener)
                 return
             host = place[0].removeprefix("::ffff:")
@@ -185,9 +189,10 @@ class GrpcServer:
 
     def _serve(self, listener: _Listener, accepted: socket.socket, host: str) -> None:
         tls = None if listener.tls_context is None else TlsSession(listener.tls_context(), dials=False)
+        descriptor = accepted.fileno()
         is_readable = tls is None and not is_loopback(join_address(host, 1))
         http2 = Http2Connection(
-            lambda own, number: Call(own, number, self._service, is_readable, host),
+            partial(Call, self._service, self._service.host_at(host), is_readable),
             lambda: self._has_output(connection),
         )
         connection = Transport(
@@ -196,10 +201,11 @@ class GrpcServer:
             self._selector,
             http2,
             partial(self._count_held, host),
-            lambda: self._closed(listener, connection),
+            lambda: self._closed(listener, connection, descriptor),
             host=host,
             turns=self._turns,
         )
+        self._on_ready[descriptor] = connection.on_ready
         listener.connections[connection] = None
         listener.by_host[host] += 1
         self._connections[connection] = trio.current_time() + self._age_s_max * uniform(1 - AGE_VARIES, 1 + AGE_VARIES)
@@ -223,7 +229,8 @@ class GrpcServer:
         if not self._held_by_host[host]:
             del self._held_by_host[host]
 
-    def _closed(self, listener: _Listener, connection: Transport) -> None:
+    def _closed(self, listener: _Listener, connection: Transport, descriptor: int) -> None:
+        del self._on_ready[descriptor]
         del listener.connections[connection]
         listener.by_host[connection.host] -= 1
         if not listener.by_host[connection.host]:
@@ -237,8 +244,7 @@ class GrpcServer:
         while True:
             await trio.sleep(CHECK_INTERVAL_S)
             while self._resting:
-                listener = self._resting.pop()
-                self._selector.register(listener.socket, EVENT_READ, partial(self._accept, listener))
+                self._selector.register(self._resting.pop().socket.fileno(), READ)
             connections = list(self._connections.items())
             for start in range(0, len(connections), CHECKED_AT_ONCE):
                 self.together(partial(self._check, connections[start : start + CHECKED_AT_ONCE]))
@@ -267,7 +273,8 @@ class GrpcServer:
     def _close_listeners(self) -> None:
         for listener in self._listeners:
             if listener not in self._resting:
-                self._selector.unregister(listener.socket)
+                self._selector.unregister(listener.socket.fileno())
+            del self._on_ready[listener.socket.fileno()]
             listener.socket.close()
         self._listeners.clear()
         self._resting.clear()

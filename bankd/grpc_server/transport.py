@@ -4,11 +4,11 @@ import logging
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from selectors import EVENT_READ, EVENT_WRITE, BaseSelector
 from typing import Final, Protocol
 
 from bankd.errors import TlsFailed
 from bankd.grpc_server.connection import Http2Connection
+from bankd.selector import READ, WRITE, Selector
 from bankd.tls.session import TlsSession
 
 RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then it is the next client's turn
@@ -59,7 +59,7 @@ class Transport:
         self,
         connected: socket.socket,
         tls: TlsSession | None,
-        selector: BaseSelector,
+        selector: Selector,
         http2: Http2Connection,
         on_held: Callable[[int], None],
         on_closed: Callable[[], None],
@@ -82,21 +82,21 @@ class Transport:
         self._lingers = False  # until the client has read the last answers
         self._quiet_checks = 0  # since the client was heard last
         self._leaving_checks = 0  # since it was asked to leave
-        selector.register(connected, EVENT_READ, self.on_ready)
+        self._events = READ  # that the selector reports
+        selector.register(connected.fileno(), READ)
 
     def on_ready(self, events: int) -> None:
-        """The socket can be read, or has room."""
-        if events & EVENT_WRITE:
-            self._attempt(self._continue_sending)
-        if events & EVENT_READ and not self._waits and not self._turns.do_now(self._read):
+        """The socket can be read, has room, or has failed."""
+        if events != READ and self._events & WRITE:
+            self._continue_sending()
+        if events != WRITE and self._events & READ and not self._waits and not self._turns.do_now(self._read):
             self._waits = True  # until then the selector reports it again and again
             self._turns.post(self.host, self._read)
 
     def flush(self) -> None:
         """Send what there is, as far as the kernel has room."""
-        output, http2 = self.http2.output, self.http2
-        data = output[0] if len(output) == 1 else b"".join(output)
-        output.clear()
+        http2 = self.http2
+        data, http2.output = b"".join(http2.output), []
         if self.closed or self._lingers:
             return
         if self._tls is not None:
@@ -136,50 +136,50 @@ class Transport:
         if self.closed:
             return
         self.closed = True
-        self._selector.unregister(self._socket)
+        self._selector.unregister(self._socket.fileno())
         self._socket.close()
         self._count_held()
         on_closed, self._on_closed = self._on_closed, lambda: None  # it leads back here, which would be a cycle
         on_closed()
         self.http2.lose()  # last: what the calls do then may fail
 
-    def _attempt(self, work: Work) -> None:
-        if self.closed:
-            return  # since the selector was asked
-        try:
-            work()
-            self._count_held()
-        except Exception:  # one connection's supervisor: a bug must not end the others
-            _log.exception("connection_failed")
-            self.close()
+    def _end_by_bug(self) -> None:
+        """One connection's supervisor: a bug must not end the others."""
+        _log.exception("connection_failed")
+        self.close()
 
     def _continue_sending(self) -> None:
         self._quiet_checks = 0  # the client reads
-        self._write_unsent()
-        self.flush()
+        try:
+            self._write_unsent()
+            self.flush()
+        except Exception:
+            self._end_by_bug()
 
     def _read(self) -> None:
         self._waits = False
-        self._attempt(self._receive)
-
-    def _receive(self) -> None:
+        if self.closed:
+            return  # while it waited for its turn
         try:
             data = self._socket.recv(self._turns.receive_bytes)
         except BlockingIOError:
             return
         except OSError:
             data = b""
-        if not data:
-            self.close()
-            return
         if not self._lingers:
             self._quiet_checks = 0
-        if self._tls is None:
-            self.http2.receive(data)
-        else:
-            self._receive_encrypted(self._tls, data)
-        if len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
-            self._selector.modify(self._socket, EVENT_WRITE, self.on_ready)
+        try:
+            if not data:
+                self.close()
+            elif self._tls is None:
+                self.http2.receive(data)
+            else:
+                self._receive_encrypted(self._tls, data)
+            if self._unsent and len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
+                self._wait_for(WRITE)
+            self._count_held()
+        except Exception:
+            self._end_by_bug()
 
     def _receive_encrypted(self, tls: TlsSession, data: bytes) -> None:
         try:
@@ -205,12 +205,16 @@ class Transport:
         sent = self._send(data)
         if sent < len(data) and not self.closed:
             self._unsent += memoryview(data)[sent:]
-            self._selector.modify(self._socket, EVENT_READ | EVENT_WRITE, self.on_ready)
+            self._wait_for(READ | WRITE)
 
     def _write_unsent(self) -> None:
         del self._unsent[: self._send(self._unsent)]
         if not self._unsent and not self.closed:
-            self._selector.modify(self._socket, EVENT_READ, self.on_ready)
+            self._wait_for(READ)
+
+    def _wait_for(self, events: int) -> None:
+        self._events = events
+        self._selector.modify(self._socket.fileno(), events)
 
     def _send(self, data: bytes | bytearray) -> int:
         """Return how many bytes the kernel had room for."""
@@ -236,7 +240,7 @@ class Transport:
             self.close()
 
     def _count_held(self) -> None:
-        held_bytes = 0 if self.closed else len(self._unsent) + self.http2.held_bytes + self.http2.incomplete_bytes
+        held_bytes = 0 if self.closed else len(self._unsent) + self.http2.held_bytes + self.http2.reader.held_bytes
         if held_bytes != self.held_bytes:
             self._on_held(held_bytes - self.held_bytes)
             self.held_bytes = held_bytes

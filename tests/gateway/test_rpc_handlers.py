@@ -6,6 +6,7 @@ import pytest
 
 from bankd.errors import Code
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
+from bankd.grpc_server.calls import Host
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.wire.methods import Method
 
@@ -38,7 +39,7 @@ class FakeCall:
     def __init__(self, token="", *, is_readable=False):
         self.fields = {b"authorization": f"Bearer {token}".encode()} if token else {}
         self.is_readable = is_readable
-        self.host = "127.0.0.1"
+        self.host = Host("127.0.0.1")
         self.timeout_s = None
         self.on_cancel = None
         self.got = None

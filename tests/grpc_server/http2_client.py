@@ -61,7 +61,8 @@ class Client:
             too_many_fields=Status(Code.RESOURCE_EXHAUSTED, "too many fields"),
         )
         self.server = Http2Connection(
-            lambda connection, number: Call(connection, number, self.service, False, self.host), lambda: None
+            lambda connection, number: Call(self.service, self.service.host_at(self.host), False, connection, number),
+            lambda: None,
         )
         self.answers = defaultdict(Answer)
         self.frames = []  # that came, and belong to no call

@@ -1,5 +1,6 @@
 """gRPC on a stream: messages whole and in pieces, compressed, too large; deadlines and statuses."""
 
+import gc
 import gzip
 import zlib
 
@@ -120,7 +121,11 @@ def test_call_that_waits_for_its_answer_or_for_its_client_holds_no_metadata(clie
     assert client.service.open_bytes == 2 * calls.CALL_BYTES
     client.send(encode_frame(RST_STREAM, 0, 1, NUMBER.pack(8)))
     client.server.lose()
-    assert (client.service.open_bytes, client.service.open_by_host) == (0, {})
+    assert (client.service.open_bytes, client.service.hosts[client.host].open_bytes) == (0, 0)
+    client.waiting.clear()
+    client.cancelled.clear()
+    gc.collect()
+    assert not client.service.hosts, "a host is forgotten with its last connection"
 
 
 def test_request_that_does_not_arrive_whole_in_time_is_refused(client):

@@ -348,6 +348,6 @@ def test_settings_are_the_first_frame_though_the_connection_goes_away_immediatel
 
 def test_preface_may_come_in_pieces():
     client = Client()
-    client.server._reader.greeted = False
+    client.server.reader.greeted = False
     client.send(PREFACE[:10])
     assert not client.server.finished

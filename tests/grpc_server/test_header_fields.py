@@ -13,7 +13,7 @@ def test_fields_are_decoded_as_they_were_sent_while_the_table_changes():
     for _ in range(1000):
         fields = [(b":method", b"POST"), (b":path", b"/a"), (b"te", b"trailers"), (b"t", b"%du" % draw.randrange(150))]
         blocks.append(encoder.encode(fields))
-        assert decoder.decode(blocks[-1]) == fields
+        assert decoder.decode(blocks[-1]) == tuple(fields)
     assert any(block[1] == 0xFF for block in blocks)
 
 
@@ -44,7 +44,8 @@ def test_sound_and_damaged_blocks_are_decoded_as_the_library_does():
 
     def decoded(decoder, block, **options):
         try:
-            return decoder.decode(block, **options)
+            fields = decoder.decode(block, **options)
+            return None if fields is None else list(fields)
         except (Broken, HPACKError):
             return "broken"
 

@@ -4,12 +4,11 @@ import socket
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from functools import partial
 from math import inf
-from selectors import DefaultSelector
 
 import pytest
 import trio
 
-from bankd.grpc_server import server, transport
+from bankd.grpc_server import server
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.frames import (
     ACK,
@@ -24,6 +23,7 @@ from bankd.grpc_server.frames import (
 )
 from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.transport import HANDSHAKE_S_MAX, QUIET_CHECKS_MAX, SILENT_CHECKS_MAX, Transport
+from bankd.selector import READ, make_selector
 from tests.grpc_server.http2_client import ECHO, LATER, Client, message
 
 HOST = "127.0.0.1"
@@ -193,13 +193,13 @@ async def test_other_work_goes_on_while_many_connections_are_checked(client, mon
 
 def test_client_that_never_greets_is_closed_however_often_it_sends_something():
     ours, theirs = socket.socketpair()
-    with closing(ours), closing(theirs), closing(DefaultSelector()) as selector:
+    with closing(ours), closing(theirs), closing(make_selector()) as selector:
         http2 = Http2Connection(lambda connection, number: None, lambda: None)
         checked = Transport(ours, None, selector, http2, lambda more: None, lambda: None)
         for place in range(HANDSHAKE_S_MAX + 1):
             assert not checked.closed
             theirs.send(PREFACE[place : place + 1])
-            checked.on_ready(transport.EVENT_READ)
+            checked.on_ready(READ)
             checked.check()
         assert checked.closed
 
@@ -207,11 +207,11 @@ def test_client_that_never_greets_is_closed_however_often_it_sends_something():
 def test_silent_client_is_asked_whether_it_lives_and_then_closed(client):
     ours, theirs = socket.socketpair()
     ended = []
-    with closing(ours), closing(theirs), closing(DefaultSelector()) as selector:
+    with closing(ours), closing(theirs), closing(make_selector()) as selector:
         http2 = Http2Connection(lambda connection, number: None, lambda: None)
         checked = Transport(ours, None, selector, http2, lambda more: None, partial(ended.append, "closed"))
         theirs.send(GREETING)
-        checked.on_ready(transport.EVENT_READ)
+        checked.on_ready(READ)
         checked.flush()
         theirs.recv(1000)
         for _ in range(QUIET_CHECKS_MAX):
@@ -228,7 +228,7 @@ def test_silent_client_is_asked_whether_it_lives_and_then_closed(client):
 def test_place_of_a_closed_connection_is_free_although_its_calls_fail(client):
     ours, theirs = socket.socketpair()
     ended = []
-    with closing(ours), closing(theirs), closing(DefaultSelector()) as selector:
+    with closing(ours), closing(theirs), closing(make_selector()) as selector:
         checked = Transport(ours, None, selector, client.server, lambda more: None, partial(ended.append, "closed"))
         client.send(client.call(1, LATER, b""))
         client.waiting[0][0].on_cancel = lambda: 1 // 0
