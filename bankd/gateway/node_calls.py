@@ -6,15 +6,14 @@ same rights, limits and answers apply, and a follower forwards writes to the lea
 The client of a gateway process sends a call again while there is no leader, or after an answer was lost. Here this is done by the same rules
 (`bankd/client/core.py`): within the caller's time, with the same id, and a call whose outcome is not known ends with an error that says so.
 
-Writes that come together are a group. While GROUPS_MAX groups wait for their answers, further writes wait here, and become the next group. So
-many callers share few log entries, and a lone caller never waits for others. The transfers or balances that one caller asks for together are one request
-(bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
+Writes reach the node in groups (write_groups.py). The transfers or balances that one caller asks for together are one request (bundles.py).
+Later tries go alone, so a call that is refused gets a refusal of its own.
 
 Writes that wait for a leader are not tried before there is one. Calls that wait are then tried in slices, between which all other tasks of the
 node run: after a failure there may be thousands, and the heartbeats of a new leader must not wait for them.
 """
 
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
@@ -31,9 +30,10 @@ from bankd.core.replica import refusals
 from bankd.errors import Refusal
 from bankd.gateway.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
 from bankd.gateway.errors import TOKEN_NEEDED
-from bankd.gateway.node_call import Call, ErrorFor, Group, late_error
+from bankd.gateway.node_call import Call, ErrorFor, late_error
 from bankd.gateway.node_connection import CallerConnection, NodeAnswer
 from bankd.gateway.service import Answer, Forget, nothing, our_fault
+from bankd.gateway.write_groups import WriteGroups
 from bankd.node.fair_queue import SLICE_S
 from bankd.node.forwarding import CallCount
 from bankd.node.health import STARTING, Health
@@ -41,9 +41,6 @@ from bankd.node.node import Node
 from bankd.node.sender import AutoResetEvent
 from bankd.tracing.setup import is_on
 from bankd.wire.methods import WRITES, Method
-
-GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
-GROUP_WRITES_MAX: Final = 256  # of those that waited for it
 
 CALLERS_MAX: Final = 1000  # then those without a call in progress are forgotten
 TIMER_S: Final = 0.005  # between two looks at the calls that wait for a time
@@ -70,9 +67,7 @@ class NodeCalls:
         self._due_s = inf  # when a call is due
         self._wake_s = inf
         self._lost_leader = False  # and no write was answered since
-        self._next_group = Group()
-        self._groups = 0  # that wait for answers
-        self._held: OrderedDict[Call, None] = OrderedDict()  # writes for the group after the next answers
+        self._groups = WriteGroups()
         self._unbundled: defaultdict[CallerConnection, list[Call]] = defaultdict(list)  # since the last flush
         self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
@@ -98,7 +93,7 @@ class NodeCalls:
             return nothing
         if is_write and method is Method.CREATE_ACCOUNT:
             call.name_opening(self._make_id)
-        if is_write and (self._held or self._groups >= GROUPS_MAX):
+        if is_write and self._groups.must_hold:
             self._hold(call)
         else:
             self._attempt(self._try, call, now_s)
@@ -111,18 +106,17 @@ class NodeCalls:
         node = self._node
         if self._is_answering:
             self._woken.set()
-        elif node is not None and node.replica.has_read_round and not self._next_group.count:
+        elif node is not None and node.replica.has_read_round and not self._groups.next.count:
             # Reads would only wait for the next round. What ends the present one arrives soon, and they are submitted together with that.
             self._send_bundles()
-            self._wake_by(trio.current_time() + TIMER_S)
+            self._wake_by(self._clock() + TIMER_S)
         else:
             self._submit()
 
     def _submit(self) -> None:
         self._send_bundles()
-        if self._next_group.count:
-            self._groups += 1
-            self._next_group = Group()
+        if self._groups.next.count:
+            self._groups.close_next()
         if self._node is not None:
             self._node.receiver.submit()
 
@@ -135,7 +129,7 @@ class NodeCalls:
         """Whether writes wait for a leader, or for its first answer. Reading more calls would delay both."""
         if self._why_no_write() is not None:
             self._lost_leader = True
-        elif not self._held:
+        elif not self._groups.held:
             self._lost_leader = False
         return self._lost_leader
 
@@ -146,7 +140,7 @@ class NodeCalls:
                 await self._woken.wait()
             self._together(self._do_slice)
             self._submit()
-            if self._held and self._groups < GROUPS_MAX:
+            if self._groups.can_release:
                 self._woken.set()
 
     def _attempt(self, work: Callable[[Call, T], None], call: Call, argument: T) -> None:
@@ -163,15 +157,13 @@ class NodeCalls:
     def _hold(self, call: Call) -> None:
         self._number(call)
         call.retry_s = inf
-        self._held[call] = None
+        self._groups.held[call] = None
 
     def _release(self, slice_: "_Slice") -> None:
         """After a group is answered, the writes that were held are the next one."""
         why_not = self._why_no_write()
-        while (
-            self._held and self._groups < GROUPS_MAX and self._next_group.count < GROUP_WRITES_MAX and slice_.has_time
-        ):
-            call, _ = self._held.popitem(last=False)
+        while self._groups.can_release and slice_.has_time:
+            call, _ = self._groups.held.popitem(last=False)
             if why_not is None:
                 self._attempt(self._try, call, slice_.now_s)
             else:
@@ -209,8 +201,7 @@ class NodeCalls:
             return
         call.is_on_node = True
         if call.method in WRITES:
-            call.group = self._next_group
-            call.group.count += 1
+            self._groups.join(call)
         if call.tries == 1 and call.method in BUNDLED and len(call.body) <= BUNDLED_BYTES_MAX and not call.trace:
             self._unbundled[caller].append(call)
         else:
@@ -247,7 +238,7 @@ class NodeCalls:
             for call in list(self._calls.values()):
                 if call.is_on_node:
                     lost = refusals.outcome_unknown(None) if call.method in WRITES else STARTING
-                    self._refused(call, lost, trio.current_time())
+                    self._refused(call, lost, self._clock())
 
     def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> CallerConnection | None:
         """Return None for an unknown token. Anyone can make up many of them, so nothing is kept for these.
@@ -284,11 +275,11 @@ class NodeCalls:
             self._end(call)
             call.answer(answer)
         elif part is not None:
-            self._refused(call, part, trio.current_time())
+            self._refused(call, part, self._clock())
         else:  # its bundle had no answer for it
             self._leave_group(call)
             call.is_on_node = False
-            self._try(call, trio.current_time())
+            self._try(call, self._clock())
             self._woken.set()
 
     def _refused(self, call: Call, refusal: Refusal, now_s: float) -> None:
@@ -307,21 +298,14 @@ class NodeCalls:
 
     def _end(self, call: Call) -> None:
         self._calls.pop(call.number, None)
-        if self._held:
-            self._held.pop(call, None)
+        if self._groups.held:
+            self._groups.held.pop(call, None)
         if call.group is not None:
             self._leave_group(call)
 
     def _leave_group(self, call: Call) -> None:
-        """Take a write out of its group: the node has answered it, or its caller no longer waits for the answer."""
-        group, call.group = call.group, None
-        if group is None:
-            return
-        group.count -= 1
-        if not group.count and group is not self._next_group:
-            self._groups -= 1
-            if self._held:
-                self._woken.set()
+        if self._groups.leave(call):
+            self._woken.set()
 
     def _fail(self, call: Call, error_for: ErrorFor) -> None:
         call.answer(call.explain(error_for))

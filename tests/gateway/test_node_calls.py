@@ -11,8 +11,9 @@ from bankd.auth.roles import Rights, Role
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Code, Refusal
 from bankd.gateway import node_server
-from bankd.gateway.node_calls import CALLERS_MAX, GROUP_WRITES_MAX, GROUPS_MAX, NodeCalls
+from bankd.gateway.node_calls import CALLERS_MAX, NodeCalls
 from bankd.gateway.node_server import ELECTION_SHARE, CallerTurns
+from bankd.gateway.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.fair_queue import SLICE_S
 from bankd.node.health import Health
 from bankd.pb import bank_pb2

@@ -1,0 +1,50 @@
+"""Let the writes of many gRPC callers share few log entries.
+
+Writes that come together are a group. While GROUPS_MAX groups wait for their answers, further writes are held, and become the next group. So a
+lone caller never waits for others.
+"""
+
+from collections import OrderedDict
+from typing import Final
+
+from bankd.gateway.node_call import Call, Group
+
+GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
+GROUP_WRITES_MAX: Final = 256  # of those that were held for it
+
+
+class WriteGroups:
+    def __init__(self) -> None:
+        self.next = Group()  # the node gets it with the next submit
+        self.held: OrderedDict[Call, None] = OrderedDict()  # the oldest first
+        self._waiting = 0  # groups that wait for answers
+
+    @property
+    def must_hold(self) -> bool:
+        """Whether a new write has to wait."""
+        return bool(self.held) or self._waiting >= GROUPS_MAX
+
+    @property
+    def can_release(self) -> bool:
+        """Whether a write that is held may join the next group."""
+        return bool(self.held) and self._waiting < GROUPS_MAX and self.next.count < GROUP_WRITES_MAX
+
+    def join(self, call: Call) -> None:
+        call.group = self.next
+        self.next.count += 1
+
+    def close_next(self) -> None:
+        """The node gets the next group, which is not empty."""
+        self._waiting += 1
+        self.next = Group()
+
+    def leave(self, call: Call) -> bool:
+        """The node has answered a call, or its caller waits no more. Return whether that makes room for writes that are held."""
+        group, call.group = call.group, None
+        if group is None:
+            return False
+        group.count -= 1
+        if group.count or group is self.next:
+            return False
+        self._waiting -= 1
+        return bool(self.held)
