@@ -1,7 +1,7 @@
 """Tell which of many sockets can be read or written. trio waits for the selector, whose own descriptor is readable while a socket in it is ready.
 
-On Linux this is epoll itself: a process that has just woken takes three times as long to ask it through the selectors module. That module
-serves on other systems, where a gateway may run.
+On Linux this is epoll itself, because the selectors module takes twice as long to ask it. That module serves on other systems, where a
+gateway may run.
 """
 
 import select

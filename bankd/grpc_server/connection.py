@@ -436,7 +436,7 @@ class Http2Connection:
                 stream.receive(body)
 
     def _renew_window(self) -> None:
-        """So no frame is ever larger than the connection's window."""
+        """Half of it is left, which is more than any frame. So a client cannot send beyond it."""
         self.write(encode_window_update(0, CONNECTION_WINDOW_BYTES - self._receive_window))
         self._receive_window = CONNECTION_WINDOW_BYTES
 

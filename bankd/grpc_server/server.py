@@ -30,6 +30,8 @@ from bankd.tls.session import TlsSession
 BACKLOG: Final = 1024  # after a restart all clients connect at once
 ACCEPTS_AT_ONCE: Final = 16  # a TLS handshake takes about a millisecond
 HELD_BYTES_MAX: Final = 512 * 2**20  # of answers that wait for clients, and of frames that have not arrived whole
+LOOKS_MAX: Final = 4  # for connections that are ready, in one pass
+ENOUGH_READY: Final = 64  # so many are worth a pass of their own
 CHECK_INTERVAL_S: Final = 1.0
 CHECKED_AT_ONCE: Final = 200  # connections, in a few milliseconds. Then other work has its turn
 AGE_VARIES: Final = 0.1  # so that clients that connected together do not connect again together
@@ -158,10 +160,15 @@ class GrpcServer:
             connection.go_away()
 
     def _receive(self) -> None:
+        """While several clients are sending, look again: the calls that have come meanwhile then share the work of this pass."""
         self._turns.begin()
-        for descriptor, events in self._selector.poll(0, len(self._on_ready) or 1):
-            if on_ready := self._on_ready.get(descriptor):  # otherwise it was closed in this pass
-                on_ready(events)
+        for _ in range(LOOKS_MAX):
+            ready = self._selector.poll(0, len(self._on_ready) or 1)
+            for descriptor, events in ready:
+                if on_ready := self._on_ready.get(descriptor):  # otherwise it was closed in this pass
+                    on_ready(events)
+            if not 1 < len(ready) < ENOUGH_READY:
+                break
         self._on_received()
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:

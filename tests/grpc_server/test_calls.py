@@ -23,6 +23,7 @@ from bankd.grpc_server.frames import (
     Setting,
     encode_frame,
 )
+from bankd.grpc_server.request_head import HEADS_KEPT, read_head
 from tests.grpc_server.http2_client import ECHO, LATER, MANY, REQUEST_BYTES_MAX, Client, message
 
 
@@ -158,6 +159,24 @@ def test_call_without_a_request_holds_no_copy_of_repeated_fields(client):
     assert len(client.server.streams[3].fields[b"large"]) == 3700
     client.send(encode_frame(DATA, END_STREAM, 3, message(b"")))
     assert len(client.fields[0][b"large"]) == 2 * 3700 + len(",")
+
+
+def test_calls_share_their_head_only_if_all_fields_are_the_same(client):
+    """Otherwise a caller would get the token of another one, or its time."""
+    sent = [("Bearer a", "5S"), ("Bearer b", "5S"), ("Bearer a", "7m"), ("Bearer a", "5S")]
+    for place, (token, timeout) in enumerate(sent):
+        client.send(client.call(2 * place + 1, LATER, b"", authorization=token, grpc_timeout=timeout))
+    assert [fields[b"authorization"].decode() for fields in client.fields] == [token for token, _ in sent]
+    assert client.timeouts_s == [5, 5, 0.007, 5]
+    assert client.fields[0] is client.fields[3]
+
+
+def test_few_heads_are_kept_and_none_that_is_too_large(client):
+    read_head.cache_clear()
+    client.send(client.call(1, ECHO, b"", large="x" * 9000))
+    assert read_head.cache_info().currsize == 0
+    client.send(*[client.call(2 * place + 3, ECHO, b"", trace=str(place)) for place in range(2 * HEADS_KEPT)])
+    assert read_head.cache_info().currsize == HEADS_KEPT
 
 
 def test_call_of_many_answers_ends_when_its_client_does_not_take_them(client, monkeypatch):

@@ -1,5 +1,6 @@
 """Connections as the kernel has them: they fill up, fall silent, grow old, and end without a failed call."""
 
+import os
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from functools import partial
@@ -8,7 +9,8 @@ from math import inf
 import pytest
 import trio
 
-from bankd.grpc_server import server
+from bankd.grpc_server import server, transport
+from bankd.grpc_server.calls import Method
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.frames import (
     ACK,
@@ -279,6 +281,50 @@ async def test_client_is_read_once_when_its_turn_comes(client):
         assert (caller, client.answers[1].ended) == (HOST, False)
         read()
         await read_until(stream, client, lambda: client.answers[1].ended)
+
+
+async def test_calls_that_come_during_a_pass_are_sent_on_with_it_and_a_pass_ends(client):
+    """Each client sends its next call while the server handles the last one."""
+    streams, passes, calls = [], [0], 50
+
+    def handle(call, body):
+        passes[-1] += 1
+        if call.number < 2 * calls - 1:
+            stream, own = streams[body[0]]
+            os.write(stream.socket.fileno(), own.call(call.number + 2, LATER, body))
+
+    client.service.methods = {LATER.encode(): Method(handle)}
+    async with (
+        serving(client, on_received=lambda: passes.append(0)) as (made, first),
+        await trio.open_tcp_stream(HOST, made.port) as second,
+    ):
+        streams += (first, Client()), (second, Client())
+        while len(made._connections) < 2:
+            await trio.lowlevel.checkpoint()
+        for number, (stream, own) in enumerate(streams):
+            os.write(stream.socket.fileno(), GREETING + own.call(1, LATER, bytes([number])))
+        while sum(passes) < 2 * calls:
+            await trio.lowlevel.checkpoint()
+    assert max(passes) == 2 * server.LOOKS_MAX
+
+
+def test_client_that_ends_while_the_server_waits_only_for_room_is_closed(client, monkeypatch):
+    """Otherwise its end would be reported again and again."""
+    monkeypatch.setattr(transport, "UNSENT_BYTES_MAX", 0)
+    ours, theirs = socket.socketpair()
+    ours.setblocking(False)
+    with closing(ours), closing(make_selector()) as selector:
+        checked = Transport(ours, None, selector, client.server, lambda more: None, lambda: None)
+        client.server.write(bytes(2**22))
+        checked.flush()
+        theirs.send(encode_frame(PING, 0, 0, bytes(8)))
+        checked.on_ready(READ)
+        theirs.send(encode_frame(PING, 0, 0, bytes(8)))
+        assert selector.poll(0, 1) == []
+        theirs.close()
+        [(_, events)] = selector.poll(0, 1)
+        checked.on_ready(events)
+        assert checked.closed
 
 
 async def test_second_server_at_the_same_address_is_refused(client):
