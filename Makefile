@@ -119,12 +119,12 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 	$(PY) -m bench.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 	$(if $(ROWS),,$(PY) -m bench.lone_transfers)
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 15 minutes, on a quiet machine)
+performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 20 minutes, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md
 	$(PY) -m bench.lone_transfers --page docs/performance.md
 	$(PY) -m bench.many_connections --page docs/performance.md
 	$(PY) -m bench.time_shares --page docs/performance.md
-	$(PY) -m bench.grpc_load --rounds 3 --page docs/performance.md
+	$(PY) -m bench.grpc_load --page docs/performance.md
 	$(PY) -m bench --rounds 2 --page docs/performance.md
 	$(PY) -m bench --tls --rounds 2 --page docs/performance.md
 

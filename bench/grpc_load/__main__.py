@@ -2,6 +2,7 @@
 
 Three durable nodes of each are up on this machine, and one gateway. Callers are connected to the node that leads, to the gateway, or to etcd's
 leader. In each round each of them does the same work, one right after the other. So does a bare handler, which answers each call at once.
+Rounds are many and short, because the speed of a virtual machine changes from second to second.
 Two more tables show what gRPC alone costs in Python: servers that answer each call at once.
 """
 
@@ -15,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from math import ceil
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -63,6 +65,10 @@ WORKS: Final = (
 )
 
 
+# etcd reads faster while it has written next to nothing.
+FIRST_READS: Final = attrs.evolve(WORKS[-1], name="the same before any transfer was made")
+
+
 @attrs.frozen
 class System:
     callers: Callers
@@ -84,15 +90,15 @@ class System:
 class Figures:
     """Of all rounds, by work and system."""
 
-    def __init__(self, systems: Mapping[str, System], works: Sequence[Work] = WORKS) -> None:
+    def __init__(self, systems: Mapping[str, System], works: Sequence[Work]) -> None:
         self._systems, self._works = systems, works
         self._values: defaultdict[tuple[Work, str], list[float]] = defaultdict(list)
         self._each_us: defaultdict[tuple[Work, str], list[dict[str, float]]] = defaultdict(list)
 
-    def measure(self, rounds: int, seconds: float) -> None:
+    def measure(self, works: Sequence[Work], rounds: int, seconds: float) -> None:
         for round_number in range(rounds):
             print(f"round {round_number + 1} of {rounds}", file=sys.stderr, flush=True)
-            for work in self._works:
+            for work in works:
                 for name in list(self._systems)[:: -1 if round_number % 2 else 1]:  # what changes over time changes all
                     value, each_us = self._systems[name].do(work, seconds)
                     self._values[work, name].append(value)
@@ -172,8 +178,8 @@ def bare_process(kind: str, port: int) -> Iterator[int]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.grpc_load", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (5)")
-    parser.add_argument("--seconds", type=float, default=2.0, help="about how long each system does each work (2)")
+    parser.add_argument("--rounds", type=int, default=21, help="how often everything is measured (21)")
+    parser.add_argument("--seconds", type=float, default=0.6, help="about how long each system does each work (0.6)")
     page.add_option(parser)
     options = parser.parse_args(argv)
     for end_signal in (signal.SIGTERM, signal.SIGHUP):
@@ -188,10 +194,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         ours = stack.enter_context(our_systems(directory / "bank", program))
         servers = stack.enter_context(bare_servers(program))
         systems = {**ours, BARE: servers[bare.OURS], ETCD: System(peer.callers, peer.leader, {"nodes": peer.pids})}
-        figures = Figures(systems)
-        figures.measure(options.rounds, options.seconds)
+        figures = Figures(systems, (*WORKS, FIRST_READS))
+        figures.measure([FIRST_READS], options.rounds, options.seconds)
+        figures.measure(WORKS, options.rounds, options.seconds)
         bare_figures = Figures(servers, WORKS[:3])
-        bare_figures.measure(options.rounds, options.seconds / 2)
+        bare_figures.measure(WORKS[:3], ceil(options.rounds / 4), options.seconds)
     tables = [figures.speed_table(), figures.goals_table(), figures.cpu_table()]
     tables += [bare_figures.speed_table(), bare_figures.cpu_table()]
     page.publish(options.page, "python -m bench.grpc_load", "\n\n".join(tables))
