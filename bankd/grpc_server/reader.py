@@ -1,5 +1,6 @@
 """Cut what a client sends into frames (RFC 9113, 4)."""
 
+from collections.abc import Iterator
 from typing import Final
 
 from bankd.grpc_server.frames import (
@@ -31,11 +32,10 @@ class FrameReader:
         self._block: tuple[int, int, bytearray] | None = None  # flags, stream and body of a HEADERS frame that goes on
         self.held_bytes = 0  # of a frame, and of header fields, that have not arrived whole
 
-    def read(self, data: bytes) -> list[Frame]:
-        """Return the whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
+    def read(self, data: bytes) -> Iterator[Frame]:
+        """Yield the whole frames. All fields of a call are in one, without padding and priority. Raises Broken."""
         if self._incomplete:
             data = self._incomplete + data
-        frames: list[Frame] = []
         start, end = (0, len(data)) if self.greeted else self._take_preface(data)
         while (begin := start + HEAD_BYTES) <= end:
             high, low, kind, flags, number = HEAD.unpack_from(data, start)
@@ -47,12 +47,11 @@ class FrameReader:
             start = begin + size
             frame = kind, flags, number & STREAM_MAX, data[begin:start]
             if self._block is None and (flags & _LAYOUT == END_HEADERS if kind == HEADERS else kind != CONTINUATION):
-                frames.append(frame)
+                yield frame
             elif (whole := self._take_headers(*frame)) is not None:
-                frames.append(whole)
+                yield whole
         self._incomplete = data[start:]
         self.held_bytes = len(self._incomplete) + (len(self._block[2]) if self._block else 0)
-        return frames
 
     def _take_preface(self, data: bytes) -> tuple[int, int]:
         """Return where the frames in `data` begin and end."""

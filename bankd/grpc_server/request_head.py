@@ -1,6 +1,7 @@
 """Read what the header fields of a request say: its method, its metadata and its timeout ("gRPC over HTTP2").
 
-A program sends the same fields with most of its calls, so the heads of the latest calls are kept, and shared.
+A program sends the same fields with most of its calls, so the heads of the latest calls are kept, and shared. They stay when their
+connections have ended, with the tokens in them: HEADS_KEPT of them, each within FIELDS_BYTES_MAX.
 """
 
 from collections import defaultdict
@@ -45,7 +46,8 @@ def read_head(listed: Fields) -> RequestHead:
     repeating = listed if len(fields) < len(listed) else ()
     is_grpc = fields.get(b":method") == b"POST" and fields.get(b"content-type", b"").startswith(b"application/grpc")
     path = fields.get(b":path", b"") if is_grpc else None
-    return RequestHead(fields, repeating, size, path, _seconds(fields.get(b"grpc-timeout", b"")))
+    timeout = (joined(listed) if repeating else fields).get(b"grpc-timeout", b"")
+    return RequestHead(fields, repeating, size, path, _seconds(timeout))
 
 
 def joined(listed: Fields) -> Mapping[bytes, bytes]:

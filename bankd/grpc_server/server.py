@@ -160,14 +160,19 @@ class GrpcServer:
             connection.go_away()
 
     def _receive(self) -> None:
-        """While several clients are sending, look again: the calls that have come meanwhile then share the work of this pass."""
+        """While several clients are sending, look again: the calls that others have sent meanwhile then share the work of this pass.
+
+        No socket has a second turn. The end of a connection would close it before its answers have left.
+        """
         self._turns.begin()
+        served: set[int] = set()
         for _ in range(LOOKS_MAX):
-            ready = self._selector.poll(0, len(self._on_ready) or 1)
-            for descriptor, events in ready:
-                if on_ready := self._on_ready.get(descriptor):  # otherwise it was closed in this pass
+            before = len(served)
+            for descriptor, events in self._selector.poll(0, len(self._on_ready) or 1):
+                if descriptor not in served and (on_ready := self._on_ready.get(descriptor)):  # it may be closed by now
+                    served.add(descriptor)
                     on_ready(events)
-            if not 1 < len(ready) < ENOUGH_READY:
+            if not before + 1 < len(served) < ENOUGH_READY:
                 break
         self._on_received()
 

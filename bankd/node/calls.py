@@ -60,8 +60,7 @@ def answer_bytes(request: Request) -> int:
     query = request.query
     if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
         return ANSWER_BYTES
+    # A call that waits mostly gets a single change, much later. It must not keep the connection from taking other calls meanwhile.
     if request.wait_ms:
-        return (
-            1  # mostly a single change, much later. It must not keep the connection from taking other calls meanwhile
-        )
+        return 1
     return ANSWER_BYTES + query.limit * (RECORD_BYTES_MAX if isinstance(query, ListAccounts) else TRANSFER_BYTES)

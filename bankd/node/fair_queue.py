@@ -80,7 +80,7 @@ class FairQueue:
         while True:
             await self._wake.wait()
             while self._waiting:
-                self.begin()
+                self.begin()  # a subclass chooses the length of the slice there
                 self._begin_slice()
                 while self._waiting and self._clock() < self._ends_s:
                     self._do_next()

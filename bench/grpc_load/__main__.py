@@ -66,7 +66,7 @@ WORKS: Final = (
 
 
 # etcd reads faster while it has written next to nothing.
-FIRST_READS: Final = attrs.evolve(WORKS[-1], name="the same before any transfer was made")
+FIRST_READS: Final = attrs.evolve(WORKS[-1], name="these reads before any transfer was made")
 
 
 @attrs.frozen

@@ -21,6 +21,7 @@ from bankd.grpc_server.frames import (
     SETTINGS,
     ErrorCode,
     Setting,
+    encode_fields,
     encode_frame,
 )
 from bankd.grpc_server.request_head import HEADS_KEPT, read_head
@@ -169,6 +170,19 @@ def test_calls_share_their_head_only_if_all_fields_are_the_same(client):
     assert [fields[b"authorization"].decode() for fields in client.fields] == [token for token, _ in sent]
     assert client.timeouts_s == [5, 5, 0.007, 5]
     assert client.fields[0] is client.fields[3]
+
+
+def test_two_timeouts_are_none(client):
+    fields = [(":method", "POST"), (":path", LATER), ("content-type", "application/grpc")]
+    block = encode_fields([*fields, ("grpc-timeout", "5S"), ("grpc-timeout", "1m")])
+    client.send(encode_frame(HEADERS, END_HEADERS, 1, block), encode_frame(DATA, END_STREAM, 1, message(b"")))
+    assert client.timeouts_s == [None]
+
+
+def test_call_before_a_broken_frame_is_served(client):
+    """Wherever TCP cuts the bytes."""
+    client.send(client.call(1, ECHO, b"hello"), encode_frame(DATA, 0, 3, bytes(2**15)))
+    assert (client.answers[1].data, client.server.finished) == (message(b"hello"), True)
 
 
 def test_few_heads_are_kept_and_none_that_is_too_large(client):

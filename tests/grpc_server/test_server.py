@@ -1,8 +1,7 @@
 """Connections as the kernel has them: they fill up, fall silent, grow old, and end without a failed call."""
 
-import os
 import socket
-from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, suppress
 from functools import partial
 from math import inf
 
@@ -283,29 +282,48 @@ async def test_client_is_read_once_when_its_turn_comes(client):
         await read_until(stream, client, lambda: client.answers[1].ended)
 
 
+@asynccontextmanager
+async def connected(made, count):
+    """More sockets of clients, which the server has accepted."""
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_connection((HOST, made.port))) for _ in range(count)]
+        while len(made._connections) <= count:
+            await trio.lowlevel.checkpoint()
+        yield sockets
+
+
 async def test_calls_that_come_during_a_pass_are_sent_on_with_it_and_a_pass_ends(client):
-    """Each client sends its next call while the server handles the last one."""
-    streams, passes, calls = [], [0], 50
+    """Two clients call, and while the server handles a call, one more does."""
+    passes, clients = [0], 4 * server.LOOKS_MAX
+
+    def call_from_next():
+        if silent:
+            silent.pop().sendall(GREETING + Client().call(1, LATER, b""))
 
     def handle(call, body):
         passes[-1] += 1
-        if call.number < 2 * calls - 1:
-            stream, own = streams[body[0]]
-            os.write(stream.socket.fileno(), own.call(call.number + 2, LATER, body))
+        call_from_next()
 
     client.service.methods = {LATER.encode(): Method(handle)}
     async with (
-        serving(client, on_received=lambda: passes.append(0)) as (made, first),
-        await trio.open_tcp_stream(HOST, made.port) as second,
+        serving(client, connections_max=100, on_received=lambda: passes.append(0)) as (made, _),
+        connected(made, clients) as silent,
     ):
-        streams += (first, Client()), (second, Client())
-        while len(made._connections) < 2:
-            await trio.lowlevel.checkpoint()
-        for number, (stream, own) in enumerate(streams):
-            os.write(stream.socket.fileno(), GREETING + own.call(1, LATER, bytes([number])))
-        while sum(passes) < 2 * calls:
+        call_from_next()
+        call_from_next()
+        while sum(passes) < clients:
             await trio.lowlevel.checkpoint()
     assert max(passes) == 2 * server.LOOKS_MAX
+
+
+async def test_clients_that_close_their_side_after_a_call_get_an_answer_that_is_ready(client):
+    async with serving(client) as (made, _), connected(made, 2) as sockets:
+        for one in sockets:
+            one.sendall(GREETING + Client().call(1, ECHO, b"hello"))
+            one.shutdown(socket.SHUT_WR)
+        while len(made._connections) > 1:
+            await trio.lowlevel.checkpoint()
+        assert all(message(b"hello") in one.recv(1000) for one in sockets)
 
 
 def test_client_that_ends_while_the_server_waits_only_for_room_is_closed(client, monkeypatch):

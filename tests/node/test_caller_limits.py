@@ -35,7 +35,7 @@ def test_place_is_free_again_after_the_answer():
 
 
 def test_calls_that_come_together_are_counted_as_if_they_came_one_by_one():
-    together, alone = Rates(8), Rates(8)
+    together, alone = Rates(8), Rates(8)  # an eighth is exact: with other rates, rounding may allow one call more
     for now_s, calls in [(0.0, 3), (0.0, 20), (0.0, 2), (0.3, 5), (0.4, 1), (9.0, 50)]:
         assert together.count("web", now_s, calls) == sum(alone.count("web", now_s) for _ in range(calls))
 

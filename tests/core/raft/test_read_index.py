@@ -40,6 +40,12 @@ def test_reads_between_two_readys_share_one_round():
     assert ready.send_now == (ReadIndexResponse(N2, N1, 1, 40, 1),)
 
 
+def test_only_voter_confirms_its_round_itself():
+    raft = serving_leader(configuration=Configuration(frozenset({N1}), learners=frozenset({N2})))
+    raft.request_read(1)
+    assert raft.ready().read_states == (ReadState(1, 1),)
+
+
 def test_read_index_is_the_commit_index_when_the_round_opens():
     raft = serving_leader()
     raft.request_read(1)

@@ -41,6 +41,22 @@ def test_read_added_during_a_round_waits_for_the_next():  # thesis 6.4
     assert ripe(reads, 3) == ["late"]
 
 
+def test_read_added_during_a_round_that_is_refused_gets_the_next():
+    reads = Reads(100)
+    reads.add(read("early"), 0)
+    reads.start_round(0)
+    reads.add(read("late"), 1)
+    assert [call.reply_to for call in reads.refused(1)] == ["early"]
+    assert reads.start_round(2) == 2
+
+
+def test_no_round_starts_for_a_read_that_has_expired():
+    reads = Reads(100)
+    reads.add(read("a", deadline_ns=5), 0)
+    assert len(reads.expire(5)) == 1
+    assert reads.start_round(5) is None
+
+
 def test_bounded_read_is_served_immediately_only_within_the_age_of_a_confirmed_round():
     reads = Reads(100)
     reads.add(read("first", Bounded(50)), 0)
