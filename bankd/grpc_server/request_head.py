@@ -14,7 +14,7 @@ import attrs
 
 from bankd.grpc_server.header_fields import FIELD_EXTRA_BYTES, FIELDS_BYTES_MAX, Fields
 
-HEADS_KEPT: Final = 128  # clients in Go write some dozen different timeouts where a program names one
+HEADS_KEPT: Final = 128  # clients in Go write slightly different timeouts where a program names one
 TIMEOUT_CHARS_MAX: Final = 9
 
 # Seconds in a unit of grpc-timeout.

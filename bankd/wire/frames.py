@@ -62,7 +62,7 @@ class FrameKind(IntEnum):
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
 
 
-# Those of every call. Python 3.11 finds a global ten times as fast as a member of an enum.
+# Those of every call. Python 3.11 finds a global several times as fast as a member of an enum.
 REQUEST: Final = FrameKind.REQUEST
 RESPONSE: Final = FrameKind.RESPONSE
 ITEM: Final = FrameKind.ITEM

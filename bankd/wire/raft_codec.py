@@ -135,7 +135,7 @@ def _append_request(request: pb.AppendRequest, to: NodeId, sender: NodeId, term:
     prev_index, prev_term, commit_index = _APPEND_NUMBERS(request)
     index, term_before = prev_index, prev_term
     entries: list[Entry] = []
-    for sent_index, entry_term, kind, body in map(_ENTRY_FIELDS, request.entries[:]):
+    for sent_index, entry_term, kind, body in map(_ENTRY_FIELDS, request.entries):
         index += 1
         if sent_index != index:
             raise ProtocolError(f"entry {sent_index} where entry {index} was due")
