@@ -83,15 +83,14 @@ class NodeCalls:
 
         Returns what to call when the caller waits no more. A write that the node has may still take effect, once.
         """
-        if self._health.node is not self._node:
-            self.follow_node()
+        self.follow_node()
         now_s, is_write = self._clock(), method in WRITES
         trace = _present_trace() if self._traces else b""
         call = Call(method, body, now_s + timeout_s, answer, (token, host, is_write), trace)
         if self._closed:
             self._fail(call, closed_error)
             return nothing
-        if is_write and method is Method.CREATE_ACCOUNT:
+        if method is Method.CREATE_ACCOUNT:
             call.name_opening(self._make_id)
         if is_write and self._groups.must_hold:
             self._hold(call)
@@ -173,7 +172,7 @@ class NodeCalls:
         """Return why a write would not reach a leader now, or None."""
         if self._node is None:
             return STARTING
-        has_leader = self._node.replica.raft.leads or ((link := self._node.leader_link) is not None and link.connected)
+        has_leader = self._node.replica.leads or ((link := self._node.leader_link) is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
     def _number(self, call: Call) -> None:

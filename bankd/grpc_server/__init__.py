@@ -9,6 +9,7 @@ processor time for a call that does nothing, and 0.1 ms here (bench/grpc_load). 
     calls.py          gRPC: messages, metadata, statuses
     reader.py         cuts what arrives into frames
     header_fields.py  decodes header fields
+    request_head.py   what they say: method, metadata, timeout
     frames.py         how frames and header fields are written
 
 Calls are answered by callbacks, not tasks: a handler gets a call and its message, and answers then or later.

@@ -175,7 +175,7 @@ class Transport:
                 self.http2.receive(data)
             else:
                 self._receive_encrypted(self._tls, data)
-            if self._unsent and len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
+            if len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
                 self._wait_for(WRITE)
             self._count_held()
         except Exception:

@@ -201,7 +201,7 @@ class Connection:
             and not node.rates.count(self.sender.caller, self._received.turns.now_s)
         ):
             self._refuse(frame, node.rates.refusal)
-        elif frame.method in LEADER_ONLY and not node.replica.raft.leads:
+        elif frame.method in LEADER_ONLY and not node.replica.leads:
             self._forward(frame)
         elif (refusal := (places := node.places_for(frame.method)).check(self.sender.caller)) is not None:
             self._refuse(frame, refusal)

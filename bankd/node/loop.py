@@ -65,7 +65,6 @@ class ReplicaLoop:
         self.watch: Callable[[Sequence[Event], Effects], None] | None = None  # sees each turn, for tracing
         self._effect_handler = outside
         self._wall_ns = wall_ns
-        self._clock = trio.lowlevel.current_clock().current_time
         self._own_entry_time_ns = replica.own_entry_time_ns  # when it was counted last
         self._events: list[Event] = []
         self._wake = AutoResetEvent()
@@ -136,7 +135,7 @@ class ReplicaLoop:
     def _step_and_carry_out(self) -> bool:
         replica = self.replica
         events, self._events = self._events, []
-        self.last_turn_ns = now_ns = int(self._clock() * 1e9)
+        self.last_turn_ns = now_ns = monotonic_ns()
         if now_ns >= self.ticks.next_ns:
             self._pass_ticks(now_ns)
         for event in events:

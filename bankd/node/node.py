@@ -301,7 +301,7 @@ class Node:
         """Put one answer into its connection's outbox, for the next flush."""
         is_write = call.method in WRITES
         call.sender.end_expected_answer(call.answer_bytes, is_write)
-        (self._write_places if is_write else self._read_places).give_back(call.sender.caller)
+        self.places_for(call.method).give_back(call.sender.caller)
         if is_write:
             call.sender.writes_stall &= isinstance(result, Refusal)
         body: bytes | Refusal

@@ -239,7 +239,7 @@ class Replica:
 
     def _take_all(self, calls: Sequence[Call]) -> None:
         self.waiting_calls += len(calls)
-        if self._comparison.diverged is not None:
+        if self.is_quarantined:
             self._answer_all(calls, refusals.quarantined())
             return
         for call in calls:
@@ -264,7 +264,7 @@ class Replica:
                 assert_never(call)
 
     def _take_write(self, call: WriteCall) -> None:
-        if not self.raft.leads:
+        if not self.leads:
             self._answer(call.reply_to, refusals.not_leader(self.raft.leader_id))
         elif self._no_room is not None:
             self._answer(call.reply_to, self._no_room)
@@ -372,7 +372,7 @@ class Replica:
             or self._must_apply
             or len(backlog) >= GATHERED_ENTRIES_MAX
             or len(backlog[-1].body) > GATHERED_BYTES_MAX
-            or self.raft.leads
+            or self.leads
         )
 
     def _ready_in_quarantine(self) -> Effects:
@@ -432,7 +432,7 @@ class Replica:
         if backlog and not self._gathers:
             # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It delays only
             # once, or a stream of writes could delay it forever.
-            if ready.persist is None or self._must_apply or self.raft.leads:
+            if ready.persist is None or self._must_apply or self.leads:
                 self._apply()
             self._must_apply = bool(backlog)
         if not self._may_propose:

@@ -278,8 +278,8 @@ class Reads:
         return -(-(now_ns - self._fresh_as_of_ns) // NS_PER_MS)
 
     def _note_freshness(self, wait: IndexWait) -> None:
-        if wait.started_ns is not None and (self._fresh_as_of_ns is None or wait.started_ns > self._fresh_as_of_ns):
-            self._fresh_as_of_ns = wait.started_ns
+        if wait.started_ns is not None:
+            self._fresh_as_of_ns = max(self._fresh_as_of_ns or 0, wait.started_ns)
 
     def _wait_for(self, index: LogIndex, calls: Sequence[Waiter], started_ns: int | None = None) -> None:
         self._order += 1
