@@ -5,6 +5,7 @@ read it. Certificates and keys stay where they are: it has their paths.
 """
 
 import os
+import sys
 from collections.abc import Mapping, Set
 from pathlib import Path
 from typing import Final, TextIO
@@ -65,7 +66,8 @@ class Contexts:
 def open_private(path: str | Path) -> TextIO:
     """Open a file that holds a secret. Raises OSError, or ValueError: others can read it, too."""
     file = open(path, encoding="utf-8")  # noqa: SIM115  # for the caller
-    if os.fstat(file.fileno()).st_mode & 0o077:
+    # Windows has access lists instead of modes, and reports every file as readable by all.
+    if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o077:
         file.close()
         raise ValueError(f"{path} can be read by others (chmod 600 {path})")
     return file
@@ -126,7 +128,7 @@ def _path(environ: Mapping[str, str]) -> Path | None:
     """None: there is no home. XDG wants relative paths ignored."""
     if os.path.isabs(config := environ.get("XDG_CONFIG_HOME", "")):
         return Path(config) / FILE
-    home = environ.get("HOME", "")
+    home = environ.get("HOME") or environ.get("USERPROFILE")  # Windows sets only the second.
     return Path(home) / ".config" / FILE if home else None
 
 

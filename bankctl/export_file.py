@@ -7,7 +7,6 @@ Invariant: between two calls of `write` the file ends with a whole line, unless 
 """
 
 import csv
-import fcntl
 import json
 import os
 from collections.abc import Iterable, Sequence
@@ -17,6 +16,7 @@ from typing import BinaryIO, Final
 import attrs
 
 from bankctl.columns import Column, Row, to_csv, to_json
+from bankd.os_files import lock_file
 
 LINE_BYTES_MAX: Final = 64 * 1024  # far more than one change takes
 SAMPLES: Final = 100  # lines of a large file that show whether it is in order
@@ -139,7 +139,7 @@ def open_for_export(path: str) -> BinaryIO:
     """
     stream = open(path, "r+b" if os.path.exists(path) else "x+b")  # noqa: SIM115 - for the caller to close
     try:
-        fcntl.flock(stream, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(stream.fileno())
     except BaseException:
         stream.close()
         raise

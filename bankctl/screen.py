@@ -6,13 +6,12 @@ the one before it, so nothing flickers. Keys are not shown, and Ctrl-Z is read a
 
 import os
 import signal
-import termios
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from select import select
-from typing import Any, Final, Self
+from typing import Final, Self
 
+from bankctl.keyboard import keyboard_of
 from bankctl.output import Host
 from bankd.commandline.terminal import COLUMNS
 
@@ -32,26 +31,17 @@ class Screen:
 
     def __init__(self, host: Host) -> None:
         self._stdout = host.stdout
-        self._keyboard = host.stdin.fileno() if host.stdin.isatty() else None
-        self._mode: list[Any] = []
+        self._keyboard = keyboard_of(host.stdin)
 
     def __enter__(self) -> Self:
-        if self._keyboard is not None:
-            self._mode = termios.tcgetattr(self._keyboard)
-            mode = termios.tcgetattr(self._keyboard)
-            mode[3] &= ~(termios.ECHO | termios.ICANON)
-            mode[6][termios.VMIN], mode[6][termios.VTIME] = 1, 0
-            mode[6][termios.VSUSP] = b"\0"  # no key
-            termios.tcsetattr(self._keyboard, termios.TCSADRAIN, mode)
+        self._keyboard.begin()
         self._write(ENTER)
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
-        with suppress(OSError, termios.error):  # the terminal may be gone
+        with suppress(OSError):  # the terminal may be gone
             self._write(LEAVE)
-        if self._keyboard is not None:
-            with suppress(termios.error):
-                termios.tcsetattr(self._keyboard, termios.TCSADRAIN, self._mode)
+        self._keyboard.end()
 
     def show(self, picture: Picture, until_s: float) -> bool:
         """Draw the picture, and again when the window changes its size, until that time of the monotonic clock.
@@ -66,10 +56,10 @@ class Screen:
             left_s = until_s - time.monotonic()
             if left_s <= 0.0:
                 return True
-            key = self._read_key(min(left_s, RESIZE_S))
+            key = self._keyboard.read(min(left_s, RESIZE_S))
             if key in QUIT:
                 return False
-            if key == CTRL_Z:
+            if key == CTRL_Z and hasattr(signal, "SIGTSTP"):
                 self._stop_process()
                 drawn_size = None
 
@@ -84,17 +74,6 @@ class Screen:
     def _draw(self, lines: Sequence[str]) -> None:
         drawn = "\r\n".join(f"{line}{END_OF_LINE}" for line in lines)
         self._write(f"{HOME}{drawn}{REST_OF_SCREEN}")
-
-    def _read_key(self, timeout_s: float) -> bytes | None:
-        if self._keyboard is None:
-            time.sleep(timeout_s)
-            return None
-        if not select([self._keyboard], [], [], timeout_s)[0]:
-            return None
-        try:
-            return os.read(self._keyboard, 1)
-        except OSError:
-            return b""
 
     def _stop_process(self) -> None:
         """What the terminal does for Ctrl-Z otherwise. Returns when the process continues."""

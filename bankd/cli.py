@@ -77,7 +77,10 @@ def run(words: Sequence[str]) -> int:
         raise UsageError(f"unknown command {words[0]!r}{suggestion(words[0], [*COMMANDS, 'help'])} (see bankd --help)")
     parser = Parser(command)
     command.declare(parser)
-    return command.run(parser.parse(words[1:]))
+    options = parser.parse(words[1:])
+    if sys.platform == "win32" and command not in ON_WINDOWS:
+        raise UsageError(f"bankd {command.name} needs Linux or macOS (on Windows, run it in WSL or in a container)")
+    return command.run(options)
 
 
 def written(code: int) -> int:
@@ -113,6 +116,8 @@ VERSION: Final = Command(
     lambda parser: None,
     version,
 )
+
+ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, CHECK_HISTORY, VERSION)
 
 COMMANDS: Final = {
     command.name: command

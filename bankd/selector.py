@@ -1,7 +1,6 @@
 """Tell which of many sockets can be read or written. trio waits for the selector, whose own descriptor is readable while a socket in it is ready.
 
-On Linux this is epoll itself, because the selectors module takes twice as long to ask it. That module serves on other systems, where a
-gateway may run.
+On Linux this is epoll itself, because the selectors module takes twice as long to ask it. That module serves on macOS.
 """
 
 import select
@@ -39,7 +38,10 @@ class PortableSelector:
         self._selector.unregister(descriptor)
 
     def poll(self, timeout_s: float, _count_max: int) -> list[tuple[int, int]]:
-        return [(key.fd, _OURS[events]) for key, events in self._selector.select(timeout_s)]
+        ready: dict[int, int] = {}
+        for key, events in self._selector.select(timeout_s):  # kqueue reports reading and writing separately.
+            ready[key.fd] = ready.get(key.fd, 0) | _OURS[events]
+        return list(ready.items())
 
 
 _PORTABLE: Final = {

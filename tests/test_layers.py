@@ -28,8 +28,9 @@ MAY_IMPORT = {
     "core.replica": VALUES | {"core.ledger", "core.raft"},
     "pb": frozenset(),
     "wire": VALUES | CORE | {"pb"},
-    "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "pb"},
+    "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "os_files", "pb"},
     "textfile": frozenset(),
+    "os_files": frozenset(),
     "selector": frozenset(),
     "service_manager": frozenset(),
     "tls": VALUES,
@@ -38,7 +39,7 @@ MAY_IMPORT = {
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
     "config": frozenset({"address", "errors", "textfile", "types", "units"}),
     "commandline": VALUES,
-    "snapshot": VALUES | CORE | {"config", "wire", "storage"},
+    "snapshot": VALUES | CORE | {"config", "os_files", "wire", "storage"},
     "node": VALUES
     | CORE
     | {
@@ -86,7 +87,16 @@ MAY_IMPORT = {
     "cli": VALUES | {"commandline", "commands", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
-    | {"client", "cluster_view", "commandline", "core.ledger.validation", "snapshot", "textfile", "tracing.setup"},
+    | {
+        "client",
+        "cluster_view",
+        "commandline",
+        "core.ledger.validation",
+        "os_files",
+        "snapshot",
+        "textfile",
+        "tracing.setup",
+    },
 }
 PURE = frozenset({"types", "errors", "status", "cluster_view", "core.versions", "auth", "simulator.world"}) | CORE
 PURE_MODULES = frozenset({

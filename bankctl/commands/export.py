@@ -1,6 +1,5 @@
 """`export`: the changes of the bank, or of an account, in a file that a later run continues."""
 
-import os
 from collections.abc import Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import Final
@@ -18,6 +17,7 @@ from bankctl.periods import in_zone
 from bankd.client import Change, ChangesPage
 from bankd.client.arguments import moment
 from bankd.errors import BankError, Exit
+from bankd.os_files import sync_file
 from bankd.types import ReadMode
 
 PAGE_ROWS: Final = 1000  # the most that one ListChanges answers
@@ -56,7 +56,7 @@ def export(
                 export_file.write(source.rows(changes))
                 added += len(changes)
                 position = changes[-1].position if changes else position
-            os.fsync(stream.fileno())
+            sync_file(stream.fileno())
     except NotContinuable as error:
         raise usage(f"{file} exists, and {error}", "name another file, or replace it with --force") from None
     except BlockingIOError:

@@ -5,6 +5,7 @@ OutcomeUnknown, whatever else went wrong; everything else ends with the last ref
 caller gets an exception of its own.
 """
 
+import sys
 from collections.abc import Callable
 from os import strerror
 from socket import gaierror
@@ -19,6 +20,7 @@ from bankd.wire.refusal_codec import to_error
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
 
 _ASK_AGAIN: Final = "outcome unknown, ask for its status with the same id"
+_WINSOCK_ERROR_MIN: Final = 10_000
 
 
 def describe(error: BaseException) -> str:
@@ -29,6 +31,12 @@ def describe(error: BaseException) -> str:
     if isinstance(cause, gaierror):  # its numbers are those of name look-ups, which strerror does not know
         return str(cause.strerror).lower()
     number = cause.errno if isinstance(cause, OSError) else None
+    if sys.platform == "win32" and number:  # There `strerror` does not know the errors of sockets.
+        code = getattr(cause, "winerror", None)
+        if code or number >= _WINSOCK_ERROR_MIN:
+            from ctypes import FormatError
+
+            return FormatError(code or number).rstrip(".").lower()
     return strerror(number).lower() if number else str(cause) or type(cause).__name__
 
 

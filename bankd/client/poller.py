@@ -1,19 +1,21 @@
 """Wait for sockets in the thread of the caller, and react.
 
-The selectors module does the same, but takes twice the processor time for each wait of a single caller. It serves where the system has no
-poll(2).
+The selectors module does the same, but takes twice the processor time for each wait of a single caller.
 
 Not epoll or kqueue: those live in the kernel, and a fork would leave one of them to two processes.
 """
 
 import select
-import selectors
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from math import ceil
 from socket import socket
+from typing import Final
 
 React = Callable[[], object]
+
+SELECT_S_MAX: Final = 0.2  # On Windows, Ctrl-C takes effect only when `select` has returned.
 
 
 class Poller:
@@ -61,7 +63,7 @@ class Poller:
                 self._reactions[number][1]()
         return bool(ready)
 
-    def _copy(self) -> select.poll:
+    def _copy(self) -> "select.poll":
         copy = select.poll()
         for number, (events, _react) in self._reactions.items():
             copy.register(number, events)
@@ -69,30 +71,41 @@ class Poller:
 
 
 class SelectPoller(Poller):
-    """For Windows."""
+    """The same with select(2), for where `select.poll` is missing: on Windows, and under eventlet."""
 
     def __init__(self) -> None:
-        self._selector = selectors.SelectSelector()
+        self._watched: dict[int, tuple[bool, bool, React]] = {}
 
     def __contains__(self, sock: socket) -> bool:
-        return sock in self._selector.get_map()
+        return sock.fileno() in self._watched
 
     def watch(self, sock: socket, react: React, *, read: bool = True, write: bool = False) -> None:
-        events = (selectors.EVENT_READ if read else 0) | (selectors.EVENT_WRITE if write else 0)
-        if sock in self:
-            self._selector.modify(sock, events, react)
-        else:
-            self._selector.register(sock, events, react)
+        self._watched[sock.fileno()] = read, write, react
 
     def forget(self, sock: socket) -> None:
-        self._selector.unregister(sock)
+        self._watched.pop(sock.fileno(), None)
 
     def wait(self, seconds: float) -> bool:
-        ready = self._selector.select(seconds)
-        for key, _events in ready:
-            if key.fd in self._selector.get_map():
-                key.data()
-        return bool(ready)
+        until = time.monotonic() + seconds
+        while not (ready := self._select(min(seconds, SELECT_S_MAX))):
+            if (seconds := until - time.monotonic()) <= 0.0:
+                return False
+        for number in ready:
+            if number in self._watched:  # Otherwise an earlier reaction has closed it.
+                self._watched[number][2]()
+        return True
+
+    def _select(self, seconds: float) -> set[int]:
+        readers = [number for number, (read, _, _) in self._watched.items() if read]
+        writers = [number for number, (_, write, _) in self._watched.items() if write]
+        if not readers and not writers:  # Windows refuses to wait for no socket.
+            time.sleep(seconds)
+            return set()
+        # Windows reports a connection that could not be made only in the third list.
+        readable, writable, failed = select.select(readers, writers, writers, seconds)
+        return {*readable, *writable, *failed}
 
 
-new_poller: Callable[[], Poller] = Poller if hasattr(select, "poll") else SelectPoller
+def new_poller() -> Poller:
+    """Return the poller that works now: eventlet may remove `select.poll` after this module was imported."""
+    return Poller() if hasattr(select, "poll") else SelectPoller()

@@ -46,6 +46,21 @@ def prepare_streams(*, needs_stdout: bool) -> None:
         sys.stderr = open(os.devnull, "w")  # noqa: SIM115
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # a terminal that can't show a name
+        if sys.platform == "win32" and stream.isatty():
+            _enable_escape_sequences(stream)
+
+
+if sys.platform == "win32":
+
+    def _enable_escape_sequences(console: TextIO) -> None:
+        """Let a console obey colors and movements of the cursor. That of cmd.exe shows them as text otherwise."""
+        import ctypes
+        import msvcrt
+
+        virtual_terminal_processing = 0x4
+        handle, mode = ctypes.c_void_p(msvcrt.get_osfhandle(console.fileno())), ctypes.c_ulong()
+        if ctypes.windll.kernel32.GetConsoleMode(handle, ctypes.byref(mode)):
+            ctypes.windll.kernel32.SetConsoleMode(handle, mode.value | virtual_terminal_processing)
 
 
 class Stdout(TextIOWrapper):

@@ -150,7 +150,10 @@ def confirm(what: str, name: str, flag: str, *, stdin: BinaryIO | None = None, s
         raise NotConfirmed(f"the answer was not {name} (nothing was changed)")
 
 
-END_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+# Windows lacks SIGHUP, and only Windows has SIGBREAK, for Ctrl-Break.
+END_SIGNALS: Final = [
+    getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name)
+]
 
 
 @contextmanager

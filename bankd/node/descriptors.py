@@ -5,6 +5,7 @@ itself, then for its peers. The rest is divided between clients, gossip, and con
 """
 
 import resource
+from contextlib import suppress
 from typing import ClassVar, Final
 
 import attrs
@@ -23,6 +24,7 @@ CONNECTIONS_MIN: Final = 32  # with less, a node would refuse clients all the ti
 FILES_WANTED: Final = 2048  # room for CLIENTS_MAX, and for the pages of `listen.http`
 GRPC_CONNECTIONS_MAX: Final = 10_000
 FILES_WHEN_UNLIMITED: Final = 65_536  # some kernels do not accept "unlimited"
+FILES_ON_MACOS: Final = 10_240  # macOS reports no hard limit, but may refuse more than its OPEN_MAX.
 
 
 class OpenFilesLimited(NodeError):
@@ -45,12 +47,14 @@ def raise_open_files_max() -> int:
     """Raise this process's limit of open files as far as the system allows, and return it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = hard if hard != resource.RLIM_INFINITY else max(soft, FILES_WHEN_UNLIMITED)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (OSError, ValueError):
-            return soft  # some systems allow less than they report
-    return wanted
+    if soft == resource.RLIM_INFINITY or soft >= wanted:
+        return wanted
+    for limit in (wanted, FILES_ON_MACOS):
+        if soft < limit <= wanted:
+            with suppress(OSError, ValueError):  # Some systems allow less than they report.
+                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+                return limit
+    return soft
 
 
 def grpc_connections_max(open_files_max: int) -> int:

@@ -129,9 +129,7 @@ class LogStream(io.TextIOBase):
         try:
             return self._write_some(self._descriptor, data)
         except BlockingIOError:  # another process has set O_NONBLOCK on what it shares with this one
-            poll = select.poll()
-            poll.register(self._descriptor, select.POLLOUT)
-            poll.poll()
+            select.select([], [self._descriptor], [])  # The poll(2) of macOS does not work for terminals.
             return 0
 
 

@@ -14,7 +14,8 @@ import attrs
 
 from bankd.snapshot.files import open_read_only, unusable
 
-_DISK_ERRNOS: Final = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
+# Only Linux has EUCLEAN, with which a file system reports damage of its own structures.
+_DISK_ERRNOS: Final = (errno.EIO, errno.EBADMSG, getattr(errno, "EUCLEAN", errno.EIO))
 
 
 @attrs.frozen
@@ -46,7 +47,7 @@ def read_file(path: Path) -> bytes:
                 raise
     except OSError as error:
         if error.errno in _DISK_ERRNOS:
-            raise Unreadable(offset, os.strerror(error.errno)) from error
+            raise Unreadable(offset, str(error.strerror)) from error
         raise unusable(path, error) from error
 
 

@@ -24,6 +24,7 @@ from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.state_blocks import Block
 from bankd.core.raft.messages import Configuration
 from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
+from bankd.os_files import O_BINARY
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
 from bankd.storage.disk import OsDisk, OsFile
@@ -110,7 +111,7 @@ def open_read_only(path: Path) -> OsFile:
         if not stat.S_ISREG(os.stat(path).st_mode):  # asked before: to open a pipe would wait for its other end
             refuse_backup_folder(path)
             raise FileUnusable(f"{path} is not a file (check the path)")
-        return OsFile(path, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+        return OsFile(path, os.open(path, os.O_RDONLY | O_BINARY))
     except OSError as error:
         raise unusable(path, error) from error
 

@@ -12,13 +12,13 @@ Rules:
 
 import errno
 import os
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar
 
 from bankd.errors import DiskFailed, DiskFull
+from bankd.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
 from bankd.storage.lock import OsLock
 
 
@@ -138,14 +138,14 @@ class OsFile:
     def pread(self, size: int, offset: int) -> bytes:
         parts: list[bytes] = []
         # One call returns at most 2 GiB less a page; end of file is an empty answer.
-        while size > 0 and (part := os.pread(self._descriptor, size, offset)):
+        while size > 0 and (part := pread(self._descriptor, size, offset)):
             parts.append(part)
             size -= len(part)
             offset += len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def read_ahead(self, size: int, offset: int) -> None:
-        if sys.platform == "linux":
+        if hasattr(os, "posix_fadvise"):
             with suppress(OSError):
                 os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_WILLNEED)
 
@@ -153,16 +153,16 @@ class OsFile:
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         try:
-            written = os.pwrite(self._descriptor, data, offset)
+            written = pwrite(self._descriptor, data, offset)
             # The kernel stops short when room runs out in mid-write; the next call then says why.
             while written < len(data):
-                written += os.pwrite(self._descriptor, data[written:], offset + written)
+                written += pwrite(self._descriptor, data[written:], offset + written)
         except OSError as error:
             raise disk_failure(error, "pwrite", self.path) from error
 
     def sync(self) -> None:
         try:
-            os.fdatasync(self._descriptor)
+            sync_data(self._descriptor)
         except OSError as error:
             raise disk_failure(error, "sync", self.path) from error
 
@@ -187,11 +187,11 @@ class OsDisk:
 
     @_disk_operation
     def open(self, path: Path) -> OsFile:
-        return OsFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC))
+        return OsFile(path, os.open(path, os.O_RDWR | O_BINARY))
 
     @_disk_operation
     def create(self, path: Path) -> OsFile:
-        return OsFile(path, os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
+        return OsFile(path, os.open(path, os.O_RDWR | os.O_CREAT | O_BINARY, 0o600))
 
     @_disk_operation
     def listdir(self, path: Path) -> list[str]:
@@ -203,7 +203,7 @@ class OsDisk:
 
     @_disk_operation
     def rename(self, source: Path, target: Path) -> None:
-        os.rename(source, target)
+        os.replace(source, target)
 
     @_disk_operation
     def unlink(self, path: Path) -> None:
@@ -215,11 +215,7 @@ class OsDisk:
 
     @_disk_operation
     def fsync_dir(self, path: Path) -> None:
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_directory(path)
 
     @_disk_operation
     def free_bytes(self, path: Path) -> int:

@@ -24,4 +24,4 @@ IDS_SUFFIX: Final = ".ids"  # of a segment of the id index
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file
 
-NOTHING: Final = frozenset({LOCK, "lost+found"})  # an empty directory may hold these
+NOTHING: Final = frozenset({LOCK, "lost+found", ".DS_Store"})  # an empty directory may hold these

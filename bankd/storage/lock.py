@@ -7,13 +7,13 @@ Commands that only read a directory share the lock, and do not change the file. 
 that had the directory last.
 """
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from bankd.errors import DataDirLocked, DataDirUnusable
+from bankd.os_files import lock_file
 from bankd.storage.file_names import LOCK
 
 
@@ -36,7 +36,7 @@ class OsLock:
             ) from error
         self._descriptor: int | None = descriptor
         try:
-            _flock(descriptor, fcntl.LOCK_EX, directory, ": stop that one, or use another directory")
+            _flock(descriptor, directory, ": stop that one, or use another directory", shared=False)
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         except BaseException as error:
@@ -70,15 +70,15 @@ def shared_lock(directory: Path) -> Iterator[None]:
             f"{directory / LOCK} cannot be opened: {error.strerror} (check who may read it)"
         ) from error
     try:
-        _flock(descriptor, fcntl.LOCK_SH, directory, ", which changes it: stop that one first")
+        _flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
         yield
     finally:
         os.close(descriptor)
 
 
-def _flock(descriptor: int, kind: int, directory: Path, advice: str) -> None:
+def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> None:
     try:
-        fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
+        lock_file(descriptor, shared=shared)
     except BlockingIOError as error:
         pid = os.pread(descriptor, 32, 0).decode(errors="replace").strip() or "unknown"
         raise DataDirLocked(

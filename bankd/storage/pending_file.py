@@ -48,6 +48,7 @@ class PendingFile:
         self._unsynced_bytes = 0
         self._sound = True  # nothing has failed
         self._file = disk.create(path)
+        self._is_closed = False
         try:
             self._file.truncate(0)
         except DiskFailed:
@@ -75,10 +76,10 @@ class PendingFile:
         """Make it durable, and then a file of that name in the same directory, durably."""
         self._begin_step()
         self._file.sync()
+        self._close()  # Windows renames no file that is open.
         self._disk.rename(self.path, self.path.parent / name)
         self._disk.fsync_dir(self.path.parent)
         self.is_open = False
-        self._file.close()
 
     def abandon(self) -> None:
         """Remove the file. After a failure during `publish` it may have its real name: it is whole, and stays.
@@ -88,9 +89,14 @@ class PendingFile:
         if not self.is_open:
             return
         self.is_open = self._sound = False
-        self._file.close()
+        self._close()
         if self.path.name in self._disk.listdir(self.path.parent):
             self._disk.unlink(self.path)
+
+    def _close(self) -> None:
+        if not self._is_closed:
+            self._is_closed = True
+            self._file.close()
 
     def _begin_step(self) -> None:
         assert self.is_open, f"{self.path.name} is closed"

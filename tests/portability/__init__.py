@@ -1,0 +1,1 @@
+"""Programs on imitations of other systems."""

@@ -1,0 +1,59 @@
+"""What stands in for the calls that a system lacks, in this process."""
+
+import errno
+import os
+import resource
+import select
+import selectors
+from types import SimpleNamespace
+
+import pytest
+
+from bankd import os_files
+from bankd.client import SyncBankClient
+from bankd.node.descriptors import raise_open_files_max
+from bankd.selector import READ, WRITE, PortableSelector
+from tests.client.fake_server import FakeServer
+
+
+@pytest.mark.parametrize(("number", "falls_back"), [(errno.ENOTSUP, True), (errno.EINVAL, True), (errno.EIO, False)])
+def test_fsync_replaces_a_full_sync_that_is_not_supported_and_never_one_that_failed(monkeypatch, number, falls_back):
+    def fail(descriptor, command):
+        raise OSError(number, os.strerror(number))
+
+    synced = []
+    monkeypatch.setattr(os_files, "_F_FULLFSYNC", 51)
+    monkeypatch.setattr(os_files, "fcntl", SimpleNamespace(fcntl=fail))
+    monkeypatch.setattr(os, "fsync", synced.append)
+    if falls_back:
+        os_files.sync_file(7)
+    else:
+        with pytest.raises(OSError, match="Input/output error"):
+            os_files.sync_file(7)
+    assert synced == ([7] if falls_back else [])
+
+
+def test_client_works_if_poll_is_removed_after_its_import(monkeypatch):
+    with FakeServer() as server:
+        server.bank.open_account("a", 1000)
+        monkeypatch.delattr(select, "poll")
+        with SyncBankClient(server.address) as client:
+            assert client.get_account("a").balance == 1000
+
+
+def test_socket_that_kqueue_reports_twice_is_reported_once_with_both_events(monkeypatch):
+    key = SimpleNamespace(fd=7)
+    reports = [(key, selectors.EVENT_READ), (key, selectors.EVENT_WRITE)]
+    kqueue = SimpleNamespace(fileno=None, close=None, select=lambda timeout_s: reports)
+    monkeypatch.setattr(selectors, "DefaultSelector", lambda: kqueue)
+    assert PortableSelector().poll(0, 1) == [(7, READ | WRITE)]
+
+
+def test_limit_of_open_files_rises_where_the_system_allows_less_than_it_reports(monkeypatch):
+    def setrlimit(_kind, limits):
+        if limits[0] > 10_240:
+            raise ValueError("current limit exceeds maximum limit")
+
+    monkeypatch.setattr(resource, "getrlimit", lambda _kind: (256, resource.RLIM_INFINITY))
+    monkeypatch.setattr(resource, "setrlimit", setrlimit)
+    assert raise_open_files_max() == 10_240
