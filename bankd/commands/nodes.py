@@ -78,7 +78,7 @@ def check(options: argparse.Namespace) -> int:
         if config.listen.grpc_tls:
             from bankd.gateway.certificate import GRPC, ServerCertificate
 
-            ServerCertificate(config.tls.certificate, config.tls.key, protocols=GRPC)
+            ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, protocols=GRPC)
         if config.gateway.listen_tls or not config.node.id:
             from bankd.gateway.serve import load_files  # gRPC takes long to load
 

@@ -12,18 +12,16 @@ from ssl import (
     PROTOCOL_TLS_CLIENT,
     PROTOCOL_TLS_SERVER,
     VERIFY_X509_PARTIAL_CHAIN,
-    MemoryBIO,
     SSLCertVerificationError,
     SSLContext,
     SSLError,
-    SSLWantReadError,
     TLSVersion,
-    cert_time_to_seconds,
 )
 from typing import Final
 
 from bankd.errors import CertificateUnusable
-from bankd.tls.credentials import ExpiryWarnings, load_key_pair, read_file
+from bankd.tls.chain import Certificate, ExpiryWarnings, begin_handshake, find_first_expiry, load_known_cas
+from bankd.tls.credentials import load_key_pair, read_file
 from bankd.tls.failures import WRONG_USE, describe_failure
 from bankd.tls.names import name_in_certificate
 
@@ -34,70 +32,78 @@ _log = logging.getLogger(__name__)
 
 
 class ServerCertificate:
-    """PEM files: a certificate, followed by those of intermediate CAs if there are any, and its key. `context` is for new connections."""
+    """PEM files: a certificate, followed by those of intermediate CAs if there are any, and its key. `context` is for new connections.
+
+    If the certificate is alone in its file, the intermediate CAs in the file `ca` are sent with it, as at a node's own
+    port. `first_expiry` is the certificate that expires first in the chain.
+    """
 
     context: SSLContext
+    first_expiry: Certificate | None
 
-    def __init__(self, certificate: str, key: str, *, protocols: tuple[str, ...] = ()) -> None:
-        """Raises CertificateUnusable."""
-        self._certificate, self._key, self._protocols = certificate, key, protocols
+    def __init__(
+        self, certificate: str, key: str, ca: str = "", *, protocols: tuple[str, ...] = (), warns: bool = True
+    ) -> None:
+        """`warns` is false if another object logs when the same files expire. Raises CertificateUnusable."""
+        self._certificate, self._key, self._ca, self._protocols = certificate, key, ca, protocols
         self._failure = ""  # why the files could not be loaded again, the last time
-        self._contents = (b"", b"")
-        self._expires_s = 0.0
-        self._expiry_warnings = ExpiryWarnings(_log)
+        self._contents = (b"", b"", b"")
+        self._expiry_warnings = ExpiryWarnings(_log) if warns else None
         self._load()
+        self._warn()
 
     def refresh(self) -> None:
         """Load the files again if they have changed. While they do not fit together, the certificate before stays in use. This may block."""
         before = self.context
         try:
             self._load()
+            self._failure = ""
         except CertificateUnusable as error:
             if str(error) != self._failure:
                 self._failure = str(error)
                 _log.warning("file_not_loaded what=certificates why=%r", self._failure)
-            return
-        self._failure = ""
         if self.context is not before:
             _log.info("certificate_loaded name=%s", self._certificate)
+        self._warn()
 
     def _load(self) -> None:
-        contents = read_file(self._key), read_file(self._certificate)
+        cas = b""
+        with suppress(CertificateUnusable):  # As in `load_known_cas`.
+            cas = read_file(self._ca)
+        contents = read_file(self._key), read_file(self._certificate), cas
         if contents != self._contents:
             context = SSLContext(PROTOCOL_TLS_SERVER)
             context.minimum_version = TLSVersion.TLSv1_3
             load_key_pair(context, self._certificate, self._key)
+            load_known_cas(context, self._ca)
             if self._protocols:
                 context.set_alpn_protocols(list(self._protocols))
-                self._expires_s = check_certificate(self._certificate, self._key)
-            self.context, self._contents = context, contents
-        if self._protocols:
-            self._expiry_warnings.check(self._expires_s, self._certificate)
+                check_certificate(context, self._certificate, self._ca)
+            self.context, self.first_expiry, self._contents = context, find_first_expiry(context, self._ca), contents
+        elif self.first_expiry is not None and self.first_expiry.has_expired:
+            self.first_expiry = find_first_expiry(self.context, self._ca)  # As in `Credentials.refresh`.
+
+    def _warn(self) -> None:
+        if self._expiry_warnings is not None:
+            self._expiry_warnings.check(self.first_expiry, self._certificate)
 
 
-def check_certificate(certificate: str, key: str) -> float:
-    """Do a handshake as a client that trusts exactly this certificate: that finds every fault except an unknown CA.
-
-    Return when it expires, in seconds since 1970.
+def check_certificate(accepting: SSLContext, certificate: str, ca: str) -> None:
+    """Do a handshake as a client that trusts this certificate and the CAs: that finds every fault except an unknown CA.
 
     Raises:
       CertificateUnusable: with the cause.
     """
-    accepting, dialing = SSLContext(PROTOCOL_TLS_SERVER), SSLContext(PROTOCOL_TLS_CLIENT)
-    load_key_pair(accepting, certificate, key)
+    dialing = SSLContext(PROTOCOL_TLS_CLIENT)
     dialing.check_hostname = False
     dialing.verify_flags |= VERIFY_X509_PARTIAL_CHAIN
     dialing.load_verify_locations(certificate)
-    to_acceptor, to_dialer = MemoryBIO(), MemoryBIO()
-    dialer = dialing.wrap_bio(to_dialer, to_acceptor)
-    acceptor = accepting.wrap_bio(to_acceptor, to_dialer, server_side=True)
-    for side in (dialer, acceptor):
-        with suppress(SSLWantReadError):
-            side.do_handshake()
+    load_known_cas(dialing, ca)
+    dialer = begin_handshake(dialing, accepting)
     try:
         dialer.do_handshake()
     except SSLError as error:
-        why = describe_failure(error).removeprefix("its certificate ")
+        why = describe_failure(error, dialer).removeprefix("its certificate ")
         if isinstance(error, SSLCertVerificationError) and error.verify_code == WRONG_USE:
             why = f"is not made for a server ({HOST_NEEDED.format('client NAME')})"
         raise CertificateUnusable(f"{certificate} {why}") from None
@@ -107,4 +113,3 @@ def check_certificate(certificate: str, key: str) -> float:
         owner = name_in_certificate(found)
         remedy = HOST_NEEDED.format("client NAME" if owner is None else f"{owner.holder.value} {owner.name}")
         raise CertificateUnusable(f"{certificate} has no host name, and gRPC clients need one ({remedy})")
-    return cert_time_to_seconds(str(found["notAfter"]))

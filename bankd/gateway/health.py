@@ -3,6 +3,7 @@
 All services share one state, because they share one cluster: SERVING while a leader answers a
 linearizable read, NOT_SERVING otherwise, at the start and while the gateway drains. Where callers need a
 token, the gateway has no right to read. Then it is SERVING while a node knows a leader, which the refusal names.
+It is NOT_SERVING, too, once a certificate of the chain that callers see has expired.
 """
 
 import logging
@@ -17,7 +18,9 @@ from grpc_health.v1 import health_pb2
 from bankd.client.aio_driver import AioDriver
 from bankd.client.calls import get_balance
 from bankd.errors import AccountNotFound, BankError, Code, NotAllowed
+from bankd.gateway.certificate import ServerCertificate
 from bankd.grpc_server.calls import Call, Method, Status
+from bankd.tls.chain import why_expired
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
 PROBE_INTERVAL_S: Final = 1.0
@@ -142,10 +145,12 @@ def _response(status: int) -> bytes:
     return bytes(health_pb2.HealthCheckResponse(status=status).SerializeToString())
 
 
-async def probe_until_cancelled(client: AioDriver, health: HealthService) -> None:
-    """Follow the cluster's health until cancelled. Writes nothing to the log."""
+async def probe_until_cancelled(
+    client: AioDriver, health: HealthService, certificate: ServerCertificate | None
+) -> None:
+    """Follow the cluster's health, and the expiry of the certificate that callers see, until cancelled. Writes nothing to the log."""
     while True:
-        failure = await find_failure(client)
+        failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(client)
         await health.set_serving(not failure, failure)
         await trio.sleep(PROBE_INTERVAL_S)
 

@@ -92,7 +92,7 @@ class _NodeServer:
         self.node_health = Health(config)
         self._config = config
         self._certificate = (
-            ServerCertificate(config.tls.certificate, config.tls.key, protocols=GRPC)
+            ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, protocols=GRPC)
             if config.listen.grpc_tls
             else None
         )

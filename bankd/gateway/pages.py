@@ -3,7 +3,6 @@
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager
-from functools import partial
 from ssl import SSLContext
 from typing import Final
 
@@ -16,12 +15,14 @@ from bankd import __version__
 from bankd.address import split_address
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Code, Refusal
+from bankd.gateway.certificate import ServerCertificate
 from bankd.gateway.connections import CallerConnections
 from bankd.gateway.health import HealthService
 from bankd.gateway.rpc_handlers import RpcHandlers
-from bankd.http.metrics import histogram_family, metrics_page
-from bankd.http.pages import Page, text_response
+from bankd.http.metrics import certificate_metrics, histogram_family, metrics_page
+from bankd.http.pages import Page, Request, Response, text_response
 from bankd.http.server import HttpServer
+from bankd.tls.chain import Certificate, why_expired
 from bankd.tls.names import CertificateName
 from bankd.types import OPENING_ACCOUNT, Stale
 from bankd.wire.client_codec import encode_get_balance
@@ -58,15 +59,23 @@ class Visitors:
         return rights
 
 
-def gateway_pages(rpc_handlers: RpcHandlers, health: HealthService) -> Mapping[str, Page]:
+def gateway_pages(
+    rpc_handlers: RpcHandlers, health: HealthService, certificate: ServerCertificate | None
+) -> Mapping[str, Page]:
+    def first_expiry() -> Certificate | None:
+        return None if certificate is None else certificate.first_expiry
+
+    def readiness(request: Request) -> Response:
+        if health.is_serving:
+            return text_response("ok")
+        return text_response(why_expired(first_expiry()) or "no leader answers, or the gateway shuts down", 503)
+
     return {
         "/livez": lambda request: text_response("ok"),
-        "/readyz": lambda request: (
-            text_response("ok")
-            if health.is_serving
-            else text_response("no leader answers, or the gateway shuts down", 503)
+        "/readyz": readiness,
+        "/metrics": metrics_page(
+            lambda: [*gateway_metrics(rpc_handlers, health), *certificate_metrics(first_expiry())]
         ),
-        "/metrics": metrics_page(partial(gateway_metrics, rpc_handlers, health)),
     }
 
 

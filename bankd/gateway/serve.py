@@ -66,7 +66,9 @@ def load_files(config: Config) -> tuple[ClientOptions, ServerCertificate | None]
       CertificateUnusable: a file of [tls] cannot be used.
     """
     tls = config.tls
-    certificate = ServerCertificate(tls.certificate, tls.key, protocols=GRPC) if config.gateway.listen_tls else None
+    certificate = (
+        ServerCertificate(tls.certificate, tls.key, tls.ca, protocols=GRPC) if config.gateway.listen_tls else None
+    )
     return _client_options(config), certificate
 
 
@@ -87,7 +89,7 @@ async def _serve(
             async with _http_side(config, connections, rpc_handlers, health, pages_certificate):
                 async with trio.open_nursery() as background:
                     background.start_soon(_feed_watchdog, systemd)
-                    background.start_soon(probe_until_cancelled, connections.without_token, health)
+                    background.start_soon(probe_until_cancelled, connections.without_token, health, certificate)
                     background.start_soon(connections.close_unused)
                     background.start_soon(_refresh, [one for one in (certificate, pages_certificate) if one], signals)
                     await signals.first.wait()
@@ -115,7 +117,7 @@ def _listen(server: GrpcServer, config: Config, certificate: ServerCertificate |
 def _pages_certificate(config: Config) -> ServerCertificate | None:
     if not (config.gateway.http and config.tls.certificate):
         return None
-    return ServerCertificate(config.tls.certificate, config.tls.key)
+    return ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, warns=not config.gateway.listen_tls)
 
 
 def _http_side(
@@ -130,7 +132,7 @@ def _http_side(
         return nullcontext()
     from bankd.gateway.pages import Visitors, gateway_pages, serving_pages
 
-    pages = gateway_pages(rpc_handlers, health)
+    pages = gateway_pages(rpc_handlers, health, certificate)
     tls_context = lambda: None if certificate is None else certificate.context  # noqa: E731
     return serving_pages(config.gateway.http, pages, Visitors(connections), tls_context)
 

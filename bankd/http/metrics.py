@@ -3,16 +3,17 @@
 Nothing is counted here. The figures are read from the process when the page is asked for.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import accumulate
 from typing import Final
 
 from prometheus_client import Metric, ProcessCollector, generate_latest
-from prometheus_client.core import HistogramMetricFamily
+from prometheus_client.core import GaugeMetricFamily, HistogramMetricFamily, InfoMetricFamily
 from prometheus_client.registry import Collector
 
 from bankd.http.histogram import BOUNDS_S, Histogram
 from bankd.http.pages import Page, Request, Response
+from bankd.tls.chain import Certificate
 
 PIECE_METRICS: Final = 5  # are written in 0.1 to 0.4 ms
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -46,3 +47,19 @@ def histogram_family(name: str, help_text: str, histogram: Histogram) -> Metric:
     totals = accumulate(histogram.counts)
     buckets = [(str(bound), float(total)) for bound, total in zip([*BOUNDS_S, "+Inf"], totals, strict=True)]
     return HistogramMetricFamily(name, help_text, buckets=buckets, sum_value=histogram.sum_s)
+
+
+def certificate_metrics(first: Certificate | None) -> Iterator[Metric]:
+    """Describe the certificate that expires first in the chain of a process, if there is one."""
+    if first is None:
+        return
+    yield GaugeMetricFamily(
+        "bank_certificate_expiry_timestamp_seconds",
+        "When the certificate of this process expires, or one of its CAs if that is earlier, since 1970.",
+        first.expires_s,
+    )
+    yield InfoMetricFamily(
+        "bank_certificate_expiry",
+        "The certificate that expires first: the own one of this process, or that of a CA.",
+        {"kind": "ca" if first.is_ca else "own", "subject": first.subject},
+    )

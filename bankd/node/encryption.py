@@ -23,7 +23,8 @@ from bankd.config import Config
 from bankd.errors import Code, HandshakeRefused, Refusal
 from bankd.node.tls_stream import DoWork, TlsStream, check_certificate, do_now
 from bankd.node.transport import Transport
-from bankd.tls.credentials import CertificateFiles, Credentials, ExpiryWarnings
+from bankd.tls.chain import Certificate, ExpiryWarnings
+from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tls.names import CertificateName, Holder
 from bankd.tls.session import HEAD_BYTES, TlsSession, is_tls, require_node
 from bankd.wire.frames import HELLO_BYTES_MAX, FrameKind, encode_frame
@@ -75,10 +76,9 @@ class Encryption:
         self._check_node = require_node(config.cluster.name)
         self._expiry_warnings = ExpiryWarnings(log)
 
-    @property
-    def expires_s(self) -> float:
-        """When the certificate of this node expires, in seconds since 1970; 0: it has none."""
-        return 0.0 if self._credentials is None else self._credentials.expires_s
+    def first_expiry(self) -> Certificate | None:
+        """Return the certificate that expires first in the chain of this node, or None without a certificate."""
+        return None if self._credentials is None else self._credentials.first_expiry
 
     def accepting_context(self) -> SSLContext | None:
         """Return the present one for connections that others open, or None without a certificate."""
@@ -138,9 +138,12 @@ class Encryption:
           CertificateUnusable: the old certificate stays in use.
         """
         credentials = self._credentials
-        if credentials is not None:
-            before = credentials.accepting
+        if credentials is None:
+            return
+        before = credentials.accepting
+        try:
             credentials.refresh()
             if credentials.accepting is not before:
                 log.info("certificate_loaded name=%s", credentials.name)
-            self._expiry_warnings.check(credentials.expires_s, credentials.name)
+        finally:  # A renewal that fails must not end the warnings.
+            self._expiry_warnings.check(credentials.first_expiry, credentials.name)

@@ -10,11 +10,12 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily
 
 from bankd.core.gossip.messages import MemberState
-from bankd.http.metrics import histogram_family
+from bankd.http.metrics import certificate_metrics, histogram_family
 from bankd.node.counters import Counters
 from bankd.node.node import Node
 from bankd.node.view import UNSEEN
 from bankd.status import MeshStatus, NodeStatus
+from bankd.tls.chain import Certificate
 from bankd.wire.methods import Method
 
 US_PER_S: Final = 1e6
@@ -41,8 +42,8 @@ GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (
 )
 
 
-def node_metrics(node: Node, certificate_expires_s: float = 0.0) -> Iterator[Metric]:
-    """`certificate_expires_s`: in seconds since 1970; 0: the node has none."""
+def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterator[Metric]:
+    """`first_expiry` is the certificate that expires first in the chain of the node, if it has one."""
     status = node.view.status()
     yield InfoMetricFamily(
         "bank_node",
@@ -72,12 +73,7 @@ def node_metrics(node: Node, certificate_expires_s: float = 0.0) -> Iterator[Met
     clients, clients_max = node.view.clients()
     yield GaugeMetricFamily("bank_clients", "Clients that are connected.", clients)
     yield GaugeMetricFamily("bank_clients_max", "Clients that can be connected at a time.", clients_max)
-    if certificate_expires_s:
-        yield GaugeMetricFamily(
-            "bank_certificate_expiry_timestamp_seconds",
-            "When the certificate of this node expires, since 1970.",
-            certificate_expires_s,
-        )
+    yield from certificate_metrics(first_expiry)
     if node.snapshot_manager.newest_time_ns:
         yield GaugeMetricFamily(
             "bank_snapshot_timestamp_seconds",

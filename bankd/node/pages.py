@@ -42,7 +42,7 @@ def node_pages(health: Health, encryption: Encryption, dashboard: Dashboard) -> 
         "/readyz": lambda request: _verdict(health.why_not_ready()),
         "/status": status,
         "/metrics": metrics_page(
-            lambda: () if health.node is None else node_metrics(health.node, encryption.expires_s)
+            lambda: () if health.node is None else node_metrics(health.node, encryption.first_expiry())
         ),
     }
 

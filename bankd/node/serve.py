@@ -156,6 +156,7 @@ async def serve(
     encryption = Encryption(config, environment.connect)
     environment = attrs.evolve(environment, connect=encryption.connect)
     health = health or Health(config)
+    health.first_expiry = encryption.first_expiry
     process = _Process(config, environment, encryption, Access(config), health, shutdown, on_started)
     async with (
         reporting_health(health, environment.service_manager),

@@ -6,10 +6,8 @@ To check the files, the process does a handshake with itself. So it finds a wron
 with the same errors that a peer would report.
 """
 
-import time
 from collections.abc import Mapping
 from contextlib import suppress
-from logging import Logger
 from pathlib import Path
 from ssl import (
     CERT_NONE,
@@ -27,12 +25,11 @@ from typing import Final
 import attrs
 
 from bankd.errors import CertificateUnusable, TlsFailed
+from bankd.tls.chain import Certificate, find_first_expiry
 from bankd.tls.names import CertificateName
 from bankd.tls.session import TlsSession, require_node
 
 FILE_BYTES_MAX: Final = 1024 * 1024  # some hundred CAs
-SECONDS_PER_DAY: Final = 24 * 60 * 60
-WARNING_DAYS: Final = 30
 
 
 @attrs.frozen
@@ -48,7 +45,7 @@ class Credentials:
     """`dialing` and `accepting` are the contexts for new connections. `name` is the one in the certificate, if there is any."""
 
     name: CertificateName | None
-    expires_s: float  # when the certificate does, in seconds since 1970; 0: there is none
+    first_expiry: Certificate | None = None  # In the chain of a node. Clients do not look for it.
     dialing: SSLContext
     accepting: SSLContext
 
@@ -71,10 +68,14 @@ class Credentials:
         """
         contents = {path: read_file(path) for path in attrs.astuple(self._files) if path}
         if contents == self._contents:
+            if self.first_expiry is not None and self.first_expiry.has_expired:
+                # The file of CAs may hold a newer certificate for the same key, which OpenSSL uses from now on.
+                self.first_expiry = find_first_expiry(self.accepting, self._files.ca)
             return
         dialing, accepting = self._context(PROTOCOL_TLS_CLIENT), self._context(PROTOCOL_TLS_SERVER)
-        name, expires_s = self._check(dialing, accepting) if self._files.certificate else (None, 0.0)
-        self.name, self.expires_s, self._contents = name, expires_s, contents
+        name = self._check(dialing, accepting) if self._files.certificate else None
+        first_expiry = None if self._owner is None else find_first_expiry(accepting, self._files.ca)
+        self.name, self.first_expiry, self._contents = name, first_expiry, contents
         self.dialing, self.accepting = dialing, accepting
 
     def dial(self, cluster: str = "") -> TlsSession:
@@ -102,8 +103,8 @@ class Credentials:
             load_key_pair(context, files.certificate, files.key)
         return context
 
-    def _check(self, dialing: SSLContext, accepting: SSLContext) -> tuple[CertificateName, float]:
-        """Do a handshake with ourselves, and return the name in our certificate, and when it expires."""
+    def _check(self, dialing: SSLContext, accepting: SSLContext) -> CertificateName:
+        """Do a handshake with ourselves, and return the name in our certificate."""
         path, owner = self._files.certificate, self._owner
         try:
             acceptor = _do_handshake(dialing, accepting, verifies_acceptor=owner is not None)
@@ -114,7 +115,7 @@ class Credentials:
             raise CertificateUnusable(f"{path} has no name such as bankd://CLUSTER/client/NAME (bankd cert makes one)")
         if owner not in (None, name):
             raise CertificateUnusable(f"{path} is for {name}, and not for {owner} (copy the files of this node)")
-        return name, acceptor.peer_expires_s
+        return name
 
 
 def _do_handshake(dialing: SSLContext, accepting: SSLContext, *, verifies_acceptor: bool) -> TlsSession:
@@ -128,20 +129,6 @@ def _do_handshake(dialing: SSLContext, accepting: SSLContext, *, verifies_accept
         acceptor.receive(dialer.send())
         dialer.receive(acceptor.send())
     return acceptor
-
-
-@attrs.define
-class ExpiryWarnings:
-    """In the last WARNING_DAYS of a certificate, the log says once a day when it expires."""
-
-    _log: Logger
-    _days_left: int | None = None  # at the last check
-
-    def check(self, expires_s: float, name: object) -> None:
-        days = int((expires_s - time.time()) // SECONDS_PER_DAY)
-        if days != self._days_left and days < WARNING_DAYS:
-            self._log.warning("certificate_expires days=%d name=%s", days, name)
-        self._days_left = days
 
 
 def load_key_pair(context: SSLContext, certificate: str, key: str) -> None:

@@ -12,7 +12,7 @@ Rules
 """
 
 from collections.abc import Callable
-from ssl import MemoryBIO, SSLContext, SSLError, SSLWantReadError, cert_time_to_seconds
+from ssl import MemoryBIO, SSLContext, SSLError, SSLWantReadError
 from typing import Final
 
 from bankd.errors import TlsFailed
@@ -59,7 +59,6 @@ class TlsSession:
         self.ended = False  # the other side sent close_notify
         self.carried_bytes = 0  # in both directions, with what TLS adds
         self.peer: CertificateName | None = None
-        self.peer_expires_s = 0.0  # when its certificate expires, in seconds since 1970
         self._check_peer = check_peer
         self._incoming, self._outgoing = MemoryBIO(), MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=not dials)
@@ -103,7 +102,7 @@ class TlsSession:
                 self._do_handshake()
             return self._read() if self.established else b""
         except SSLError as error:
-            raise TlsFailed(describe_failure(error)) from None
+            raise TlsFailed(describe_failure(error, self._tls)) from None
 
     def close(self) -> None:
         """Queue a close_notify alert. Send the remaining output before you close the socket."""
@@ -118,10 +117,7 @@ class TlsSession:
         except SSLWantReadError:
             return
         try:
-            certificate = self._tls.getpeercert() or {}
-            self.peer = name_in_certificate(certificate)
-            if certificate:
-                self.peer_expires_s = cert_time_to_seconds(str(certificate["notAfter"]))
+            self.peer = name_in_certificate(self._tls.getpeercert() or {})
         except ValueError:
             pass  # one of its names is no text
         self._check_peer(self.peer)

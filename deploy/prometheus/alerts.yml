@@ -97,4 +97,7 @@ groups:
         expr: bank_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          summary: >-
+            A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+            {{- range printf "bank_certificate_expiry_info{job=%q,instance=%q}" $labels.job $labels.instance | query }}:
+            {{ .Labels.subject }}{{ end }}

@@ -54,8 +54,8 @@ class Prometheus:
 
     def _read(self):
         for node in self._world.running():
-            expires_s = Encryption(self._world.hosts[node.identity.node_id].config, None).expires_s
-            figures = list(node_metrics(node, expires_s and expires_s - self._began_s))
+            first = Encryption(self._world.hosts[node.identity.node_id].config, None).first_expiry()
+            figures = list(node_metrics(node, first and attrs.evolve(first, expires_s=first.expires_s - self._began_s)))
             text = b"".join(metrics_page(lambda figures=figures: figures)(Request("/metrics")).body).decode()
             for family in text_string_to_metric_families(text):
                 for sample in family.samples:

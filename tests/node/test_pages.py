@@ -24,6 +24,7 @@ from tests.node.scenarios import in_world
 from tests.node.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.requirements import needs
 from tests.tls.certificates import client
+from tests.tls.test_chain import let_days_pass
 
 
 async def visit(world, node_id, context=None):
@@ -157,6 +158,23 @@ async def test_pages_need_the_same_certificates_and_tokens_as_calls(world, certi
     assert (await asker.get("/metrics", token=TOKENS[Role.READER])).status == 200
     assert (await asker.get("/status", token="bank_guessed")).status == 401
     assert (await asker.get("/livez")).status == 200
+
+
+@in_world()
+async def test_node_is_not_ready_after_its_certificate_has_expired(world, certificates, tokens, monkeypatch):  # noqa: F811
+    show_pages(world)
+    protect(world, certificates, tokens)
+    await world.start()
+    await world.wait_leader()
+    await trio.sleep(1)
+    asker = await visit(world, "n1", certificates.credentials(client("reader", CLUSTER_NAME)).dialing)
+    metrics = (await asker.get("/metrics")).body
+    assert (figures(metrics)["bank_certificate_expiry_info", "own", "CN=n1"], check_metrics(metrics)) == (1, "")
+    assert (await asker.get("/readyz")).status == 200
+    let_days_pass(monkeypatch, 366)
+    answer = await asker.get("/readyz")
+    assert (answer.status, answer.body) == (503, "the certificate 'CN=n1' has expired\n")
+    assert (await asker.get("/livez")).status == 200, "a restart would not help"
 
 
 def test_pages_are_there_while_a_node_reads_its_data():

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from bankd.offline.certificates import make_ca, make_certificate
+from bankd.offline.certificates import CA_DAYS, make_ca, make_certificate
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tls.names import CertificateName, Holder
 
@@ -22,10 +22,10 @@ def client(name: str, cluster: str = CLUSTER) -> CertificateName:
 class Certificates:
     """One CA, whose files are in `folder`."""
 
-    def __init__(self, folder: Path, name: str = "ca") -> None:
+    def __init__(self, folder: Path, name: str = "ca", *, days: int = CA_DAYS) -> None:
         self.folder = folder
         self.ca = folder / f"{name}.pem"
-        self._ca = make_ca(CLUSTER, datetime.now(UTC))
+        self._ca = make_ca(CLUSTER, datetime.now(UTC), days)
         self.ca.write_bytes(self._ca.certificate_pem)
 
     def issue(

@@ -111,7 +111,10 @@ def test_dialer_that_needs_a_certificate_learns_it_when_it_first_reads(certifica
 UNKNOWN_CA = "its certificate was signed by a CA that is not known here (both sides need the CA of the cluster)"
 RENEW = " (make a new one: bankd cert ... --replace)"
 FAULTS = {
-    "expired": ("its certificate has expired" + RENEW, "it rejected our certificate, which has expired" + RENEW),
+    "expired": (
+        "its certificate has expired" + RENEW,
+        "it rejected our certificate, which has expired, or one of its CAs has" + RENEW,
+    ),
     "not yet valid": (
         "its certificate is not valid yet (compare the clocks of both machines)",
         "it rejected our certificate: not valid yet, or damaged (compare the clocks of both machines)",
