@@ -5,8 +5,11 @@ from typing import Final
 
 import trio
 
+from bankd.auth.roles import check_call
 from bankd.core.ledger.queries import ListAccounts, ListChanges, ListTransfers
 from bankd.core.replica.effects import Result
+from bankd.errors import Refusal
+from bankd.node.access import PresentRights
 from bankd.node.audit import Note
 from bankd.node.sender import FrameSender
 from bankd.types import frozen
@@ -31,6 +34,11 @@ class PendingCall:
     request: Request
     answer_bytes: int
     note: Note | None = None  # gets the answer, for the log
+    rights: PresentRights | None = None  # of the caller, if it needs them for the answer, too
+
+    def check_rights(self) -> Refusal | None:
+        """Return why the caller may not have the answer now, or None. It may have been revoked while the call waited."""
+        return None if self.rights is None else check_call(self.rights(), self.method)
 
 
 class InternalCall:

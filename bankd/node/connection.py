@@ -253,14 +253,17 @@ class Connection:
         room = answer_bytes(request)
         self.sender.expect_answer(room, frame.method in WRITES)
         places.take(self.sender.caller)
-        call = PendingCall(self.sender, frame.call_id, frame.method, request, room, note)
+        # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
+        rights = None if frame.method in LEADER_ONLY else self._rights
+        call = PendingCall(self.sender, frame.call_id, frame.method, request, room, note, rights)
         deadline_ns = int((self._node.receiver.turns.now_s + _deadline_s(frame)) * 1e9)
         match request:
             case Write():
                 self._received.calls.append(WriteCall(call, request.command, request.raw, deadline_ns, versions.now))
             case Read():
-                read = ReadCall(call, request.query, request.mode, deadline_ns)
-                if not (request.wait_ms and self._node.wait_for_change(read, request.wait_ms)):
+                if not request.wait_ms:
+                    self._received.calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
+                elif (read := self._node.wait_for_change(call, request, deadline_ns)) is not None:
                     self._received.calls.append(read)
             case GetDigest():
                 self._received.calls.append(DigestCall(call, request.index, deadline_ns))

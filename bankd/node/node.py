@@ -11,10 +11,12 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, assert_never
 
+import attrs
 import trio
 
 from bankd.config.settings import LimitsSection
 from bankd.core.gossip.core import Mesh
+from bankd.core.ledger.queries import ListChanges
 from bankd.core.raft.messages import AppendRequest, Entry
 from bankd.core.raft.ready import (
     AcknowledgedEntriesLost,
@@ -48,7 +50,7 @@ from bankd.node.access import Access
 from bankd.node.address_book import AddressBook
 from bankd.node.caller_limits import Places, Rates
 from bankd.node.calls import InternalCall, PendingCall
-from bankd.node.change_waits import ChangeWaits
+from bankd.node.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
 from bankd.node.counters import Counters
 from bankd.node.data_loss import end_refill
 from bankd.node.environment import Environment
@@ -79,7 +81,7 @@ from bankd.wire.hello import Hello
 from bankd.wire.methods import RAFT, WRITES
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.refusal_codec import encode_refusal
-from bankd.wire.requests import ReadSnapshot
+from bankd.wire.requests import Read, ReadSnapshot
 from bankd.wire.responses import encode_response
 
 if TYPE_CHECKING:
@@ -207,10 +209,13 @@ class Node:
             messages.append(Calls(calls))
         self.loop.post_now(messages)
 
-    def wait_for_change(self, call: ReadCall, wait_ms: int) -> bool:
-        """Submit a call later, when there is a change for it. False: submit it now."""
-        has_leader = self.replica.raft.leader_id is not None
-        return self._change_waits.add(call, wait_ms, self.replica.ledger.applied_index, has_leader, monotonic_ns())
+    def wait_for_change(self, call: PendingCall, asked: Read, deadline_ns: int) -> ReadCall | None:
+        """Answer a call when there is a change for it. Return the read that must be submitted for it now, if any."""
+        assert isinstance(asked.query, ListChanges), f"{asked} cannot wait"
+        now_ns = monotonic_ns()
+        until_ns = min(now_ns + asked.wait_ms * NS_PER_MS, deadline_ns)
+        wait = ChangeWait(call, asked.query, asked.mode, until_ns, deadline_ns)
+        return self._change_waits.begin(wait, self.replica.ledger, now_ns)
 
     def tick(self) -> None:
         """A tick is due (ticks.py): do what depends on the time."""
@@ -231,7 +236,7 @@ class Node:
         if self.draining:
             return self._change_waits.take_all()
         has_leader = self.replica.raft.leader_id is not None
-        return self._change_waits.take_due(self.replica.ledger.applied_index, has_leader, monotonic_ns())
+        return self._change_waits.take_due(self.replica.ledger, has_leader, monotonic_ns())
 
     @property
     def ticks_until_due(self) -> int:
@@ -291,6 +296,10 @@ class Node:
             if isinstance(call, PendingCall):
                 self.answer(call, result)
                 reached[call.sender] = None
+            elif isinstance(call, ChangeWait):
+                if not self._change_waits.hold(call, result, monotonic_ns()):
+                    self.answer(call.call, result)
+                    reached[call.call.sender] = None
             else:
                 assert isinstance(call, InternalCall), f"an answer for {call!r}"
                 call.answer(result)
@@ -305,7 +314,9 @@ class Node:
         if is_write:
             call.sender.writes_stall &= isinstance(result, Refusal)
         body: bytes | Refusal
-        if isinstance(result, Refusal):
+        if call.rights is not None and (denied := call.check_rights()) is not None:
+            body = attrs.evolve(denied, leader_id=self.replica.raft.leader_id or "")
+        elif isinstance(result, Refusal):
             body = result
         elif isinstance(result, ReadDone):
             answer, index, age_ms = result.answer, result.index, result.age_ms

@@ -10,7 +10,7 @@ In an entry the openings come first. Leaders write no other entries (replica/wri
 whether a transfer of the same entry was decided before them.
 """
 
-from itertools import repeat
+from itertools import chain, repeat
 from operator import attrgetter
 
 import attrs
@@ -30,7 +30,7 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.read_back import named
 from bankd.core.ledger.transfers import Transfers
-from bankd.types import LogIndex
+from bankd.types import AccountId, LogIndex
 
 
 @attrs.define(eq=False)
@@ -90,6 +90,14 @@ class Changes:
         if read.next_row is None and not has_more:
             return ChangesPage(tuple(found), ChangePosition(LogIndex(applied_index + 1), 0), more=False)
         return ChangesPage(tuple(found), ChangePosition(index, self._openings_at(index) + decided_there), more=True)
+
+    def accounts_behind(self, position: ChangePosition) -> set[AccountId] | None:
+        """Return the accounts of the changes behind a position, or None if that needs history files."""
+        if self._is_filed(position):
+            return None
+        first_number, first_row = self._behind(position)
+        ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
+        return {*ids[first_number:], *map(ids.__getitem__, set(chain.from_iterable(pairs)))}
 
     def _is_filed(self, position: ChangePosition) -> bool:
         """Whether the next transfer behind this position is in a history file."""

@@ -44,6 +44,7 @@ from bankd.core.ledger.queries import (
     AccountsPage,
     Answer,
     BalanceFound,
+    ChangePosition,
     ChangesPage,
     GetAccount,
     GetBalance,
@@ -204,6 +205,14 @@ class Ledger:
     def balances(self, accounts: Iterable[AccountId]) -> Iterator[int | None]:
         """Return what `read` finds for `GetBalance` of each account, or None if there is no such account."""
         return map(self._accounts.balance, accounts)
+
+    def accounts_changed_since(self, index: LogIndex) -> set[AccountId] | None:
+        """Return the accounts for which `ListChanges` has a change at this log index or later.
+
+        `@opening` stands for accounts that a transfer names and that did not exist. Return None if some of the transfers
+        are in history files.
+        """
+        return self._changes.accounts_behind(ChangePosition(index, 0))
 
     def prepare(self, query: Query) -> bool:
         """Do a part of the work that `read` would do first. Return whether nothing is left of it. So a caller can do other things in between."""

@@ -131,3 +131,13 @@ def test_a_position_behind_the_end_stays_there(account):
 
 def test_unknown_account_has_no_changes():
     assert Bank().ledger.read(ListChanges(START, "nobody")) == NotFound()
+
+
+@with_small_limits
+@given(drawn=entries, index=st.integers(1, 10))
+def test_the_accounts_that_changed_since_an_index_are_those_with_a_change_there_or_later(drawn, index):
+    ledger = drawn_bank(drawn).ledger
+    after, changed = ChangePosition(index, 0), ledger.accounts_changed_since(index)
+    opened = [record.account for record in ledger.read(ListAccounts()).records]
+    assert changed - {"@opening"} == {account for account in opened if changes(ledger, after, account=account)}
+    assert bool(changed) is bool(changes(ledger, after))

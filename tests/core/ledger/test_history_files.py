@@ -144,6 +144,8 @@ def compare(files, seed, entries=60):
         after = ChangePosition(random.randrange(plain.ledger.applied_index + 2), random.randrange(8))
         asked = {"account": conditions["account"], "limit": conditions["limit"]}
         assert changes(filed.ledger, after, **asked) == changes(plain.ledger, after, **asked), (after, asked)
+        changed = filed.ledger.ledger.accounts_changed_since(after.index)
+        assert changed in (None, plain.ledger.accounts_changed_since(after.index))
         if random.random() < 0.1:
             filed.ledger.forget()
             filed.ledger.file()
