@@ -3,11 +3,14 @@
 The first one is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers wait, and then travel in
 one request: the busier the callers, the larger the batches, with no timer and no added wait for a lone caller (the idea of Nagle, RFC 896,
 one layer up).
+
+Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row. So
+after a refusal that ends a request, each of its rows is sent again by itself (`split`).
 """
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from bankd.client.pending import Call, Request
 from bankd.client.results import Transfer
@@ -49,6 +52,18 @@ class Coalescer:
                 return None, refused
             batch = batch_of(rows)
         return self._request(batch.call(), rows), refused
+
+    def split(self, refused: Request) -> list[Request]:
+        """Return a request of its own for each row whose caller still waits, in order.
+
+        The refused try does not count, since a lone caller would not have made it. Earlier tries do: if one may have
+        taken effect, that holds for each row.
+        """
+        rows = [row for row in cast("Sequence[TransferRow]", refused.pendings) if not row.done]
+        requests = [self._request(lone_call(row) or batch_of([row]).call(), [row]) for row in rows]
+        for request in requests:
+            request.tries, request.in_doubt = refused.tries - 1, refused.in_doubt
+        return requests
 
     def _request(self, call: Call[list[Transfer]], rows: Sequence[TransferRow]) -> Request:
         self._under_way += 1

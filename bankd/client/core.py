@@ -13,7 +13,7 @@ The way of a call
 2. It is sent with its own number. The answer with that number ends it.
 3. After a refusal or a lost connection it goes back to the queue, and is sent again with the same ids: immediately to the
    node that the refusal names as leader, and after the first lost connection, else after a backoff. Callers that have
-   stopped waiting are left out.
+   stopped waiting are left out. If a shared request is refused and a retry cannot help, each transfer is sent alone.
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
 Invariant: a request in progress is in exactly one place: the queue, or the calls of one connection.
@@ -400,6 +400,11 @@ class ClientCore:
             self._enqueue(request, now, delay_s=0.0 if moved else wait_s)
             self._ensure_connection(now)
             self._connector.close_if_drained(connection)
+        elif len(request.pendings) > 1 and not (refusal.retryable or unknown):
+            self._remove(connection, call_id, request)
+            for alone in self._coalescer.split(request):
+                self._enqueue(alone, now, delay_s=0.0)
+            self._ensure_connection(now)
         else:
             self._fail(request, final_error(refusal))
             self._remove(connection, call_id, request)

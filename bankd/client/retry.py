@@ -23,6 +23,7 @@ class RetryPolicy:
 
     `tries_max` counts the first try too; None tries until the timeout. `RetryPolicy(tries_max=1)` never
     sends a call twice. A call that never left the client, because its connection had ended, does not count as a try.
+    Nor does a request that a transfer shared with others, if the node refused it for a cause that may be theirs.
     """
 
     delay_s_first: float = attrs.field(default=0.02, validator=attrs.validators.gt(0.0))

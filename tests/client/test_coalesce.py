@@ -3,14 +3,19 @@
 import attrs
 import pytest
 
+from bankd.auth.roles import PERMISSION_DENIED
 from bankd.client.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
+from bankd.client.retry import RetryPolicy
 from bankd.errors import (
+    Code,
     IdConflict,
     InsufficientFunds,
     InvalidAccount,
     InvalidArgument,
     LimitExceeded,
+    NotAllowed,
     OutcomeUnknown,
+    Refusal,
     Unavailable,
 )
 from bankd.pb import ledger_pb2
@@ -194,6 +199,86 @@ def test_row_that_ended_after_a_refusal_is_not_sent_again_with_the_others(retry_
     assert again.deadline_ms == 500
     table.answer(connection, again)
     assert patient.take().tx_id == patient.idempotency_key
+
+
+TOO_LARGE = Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", "too large")
+OF_A_NEWER_NODE = Refusal(Code.FAILED_PRECONDITION, "ACCOUNT_FROZEN", "frozen")
+
+
+def refuse_requests_with(table, connection, tx_id, refusal):
+    """Answer as a node that refuses every request with this id, until none comes. Return the ids of each request."""
+    asked = []
+    while frames := table.sent(connection):
+        for frame in frames:
+            asked.append(tx_ids(frame))
+            if tx_id in asked[-1]:
+                table.refuse(connection, frame, refusal)
+            else:
+                table.answer(connection, frame)
+    return asked
+
+
+@pytest.mark.parametrize("tries_max", [None, 1])
+@pytest.mark.parametrize("refusal", [PERMISSION_DENIED, TOO_LARGE, OF_A_NEWER_NODE], ids=lambda one: one.reason)
+def test_refusal_that_one_row_causes_reaches_only_its_caller(refusal, tries_max):
+    table = Table.of(retry=RetryPolicy(tries_max=tries_max))
+    connection = ready(table)
+    first, bad, last = (table.transfer(tx_id=tx_id) for tx_id in "abc")
+    assert refuse_requests_with(table, connection, "b", refusal) == [["a", "b", "c"], ["a"], ["b"], ["c"]]
+    assert first.take().status is last.take().status is TransferStatus.COMMITTED_OK
+    assert bad.error.refusal == refusal
+    for _ in range(GATHERED_IN_PROGRESS_MAX):  # the window has its old size
+        table.transfer()
+        assert len(table.sent(connection)) == 1
+    table.transfer()
+    assert table.sent(connection) == []
+
+
+def test_rows_that_are_sent_alone_stay_in_doubt_after_a_lost_answer():  # K11
+    table = Table.of("n1:1", "n2:2")
+    connection = ready(table)
+    paid, revoked, unanswered = (table.transfer(tx_id=tx_id, timeout_s=0.3) for tx_id in "abc")
+    table.sent(connection)
+    table.break_off(connection)
+    table.advance(0.1)
+    connection = table.greet()
+    table.refuse(connection, table.sent(connection)[0], PERMISSION_DENIED)
+    first, second, third = table.sent(connection)
+    recorded = ledger_pb2.TransferDetail(row=0, index=3, time_ns=30, repeated=True)
+    response = ledger_pb2.SubmitTransfersResponse(index=8, time_ns=80, outcomes=bytes([1]), details=[recorded])
+    table.receive(connection, FrameKind.RESPONSE, first.call_id, response.SerializeToString())
+    table.refuse(connection, second, PERMISSION_DENIED)
+    table.refuse(connection, third, attrs.evolve(NO_LEADER, retry_after_ms=1000))
+    table.advance(0.3)
+    assert (paid.take().index, paid.take().repeated) == (3, False)
+    assert [(type(row.error), row.error.tx_id) for row in (revoked, unanswered)] == [
+        (OutcomeUnknown, "b"),
+        (OutcomeUnknown, "c"),
+    ]
+
+
+@pytest.mark.parametrize("leaving", ["a", "b"])
+def test_row_whose_caller_left_is_not_sent_alone_and_its_refusal_reaches_no_other(leaving):
+    table = Table.of()
+    connection = ready(table)
+    rows = {tx_id: table.transfer(tx_id=tx_id) for tx_id in "ab"}
+    [frame] = table.sent(connection)
+    table.core.cancel(rows.pop(leaving), table.now)
+    table.refuse(connection, frame, PERMISSION_DENIED)
+    [(staying, row)] = rows.items()
+    assert refuse_requests_with(table, connection, "b", PERMISSION_DENIED) == [[staying]]
+    assert isinstance(row.error, NotAllowed) is (staying == "b")
+
+
+def test_rows_are_sent_alone_to_the_next_node_if_the_one_that_refused_them_shuts_down():
+    table = Table.of("n1:1", "n2:2")
+    connection = ready(table)
+    rows = [table.transfer(tx_id=tx_id) for tx_id in "ab"]
+    [frame] = table.sent(connection)
+    table.receive(connection, FrameKind.GOAWAY)
+    table.refuse(connection, frame, PERMISSION_DENIED)
+    assert refuse_requests_with(table, table.greet(), "b", PERMISSION_DENIED) == [["a"], ["b"]]
+    assert [type(row.error) for row in rows] == [type(None), NotAllowed]
 
 
 def test_window_is_free_again_after_every_kind_of_ending():

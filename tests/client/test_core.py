@@ -740,8 +740,10 @@ def test_no_call_is_finished_twice():
 def test_each_caller_of_a_refused_batch_gets_an_exception_of_its_own(reason, code, kind):
     table = Table.of()
     rows = [table.transfer() for _ in range(2)]
-    connection = table.greet()
-    table.refuse(connection, table.sent(connection)[0], attrs.evolve(BROKEN, reason=reason, code=code))
+    connection, refusal = table.greet(), attrs.evolve(BROKEN, reason=reason, code=code)
+    table.refuse(connection, table.sent(connection)[0], refusal)
+    for alone in table.sent(connection):
+        table.refuse(connection, alone, refusal)
     first, second = (row.error for row in rows)
     assert isinstance(first, kind)
     assert first is not second
