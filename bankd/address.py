@@ -16,6 +16,8 @@ _LABEL: Final = r"[A-Za-z0-9_][A-Za-z0-9_-]{0,62}"
 _NAME: Final = re.compile(rf"{_LABEL}(\.{_LABEL})*\.?")
 _NAME_CHARS_MAX: Final = 253  # RFC 1035; gossip and the Hello count on it
 _ZONE: Final = re.compile(r"[A-Za-z0-9._-]{1,15}")  # Linux gives an interface at most 15 characters
+# A resolver takes such a number for an IPv4 address: 7401 is 0.0.28.233. A longer one may be the id of a container.
+_PORT_ALONE: Final = re.compile(r":?[0-9]{1,10}")
 _PARTS: Final = re.compile(r"(?:\[(?P<v6>[^\[\]]*)\]|(?P<name>[^:\[\]]+))(?::(?P<port>[0-9]{1,5}))?")
 
 
@@ -25,6 +27,8 @@ def split_address(text: str, default_port: int | None = None) -> tuple[str, int]
     Raises:
       ValueError: `text` is no address, or has no port and there is no default.
     """
+    if _PORT_ALONE.fullmatch(text):
+        raise ValueError(f"{text!r} is not host:port: the host is missing (for this machine write 127.0.0.1:PORT)")
     parts = _PARTS.fullmatch(text)
     if parts is None or (parts["port"] is None and default_port is None):
         raise ValueError(f"{text!r} is not host:port (an IPv6 address needs brackets, as in [::1]:7401)")

@@ -3,8 +3,10 @@
 import pytest
 
 from bankd.address import is_loopback, is_unspecified, join_address, overlap, split_address
+from bankd.client import SyncBankClient
 from bankd.client.options import parse_endpoints, parse_url
 from bankd.config import kinds
+from bankd.offline.init import UsageError, read_members
 from bankd.wire.protobuf import is_address
 
 LONGEST = ".".join(("h" * 63, "h" * 63, "h" * 63, "h" * 61))
@@ -50,6 +52,21 @@ def test_every_reader_of_addresses_refuses_the_same_texts(text):
         split_address(text, 7401)
     with pytest.raises(kinds.InvalidValue, match="is not an address"):
         kinds.ADDRESS.parse(text)
+
+
+@pytest.mark.parametrize("text", ["7401", ":7401", "0", "74010", "127.0.0.1:7401, 7402"])
+def test_port_without_a_host_is_refused_wherever_the_port_may_be_left_out(text):
+    with pytest.raises(ValueError, match="the host is missing"):
+        parse_endpoints(text)
+    with pytest.raises(ValueError, match="the host is missing"):
+        SyncBankClient.from_url(f"bank://{text}/main")
+    with pytest.raises(UsageError, match="the host is missing"):
+        read_members([text])
+
+
+@pytest.mark.parametrize("host", ["10.0.0.1", "n1", "7n", "123456789012"])
+def test_host_without_a_port_may_have_digits(host):
+    assert parse_endpoints(host) == (f"{host}:7401",)
 
 
 def test_loopback_and_every_interface_are_distinguished():

@@ -35,6 +35,8 @@ export function parseAddresses(addresses: string | readonly string[]): string[] 
 }
 
 function parseAddress(text: string): string {
+  // A resolver takes such a number for an IPv4 address. A longer one may be the id of a container.
+  if (/^\d{1,10}$/.test(text)) throw new TypeError(`"${text}" is not the address of a gateway: the host is missing, as in "127.0.0.1:${PORT}"`);
   const [, host, port = String(PORT)] = /^(\[[0-9a-f:.]+\]|[^\s:/[\]]+)(?::(\d{1,5}))?$/i.exec(text) ?? [];
   if (host === undefined || Number(port) < 1 || Number(port) > 65535) {
     throw new TypeError(`"${text}" is not the address of a gateway, such as "127.0.0.1:${PORT}"`);

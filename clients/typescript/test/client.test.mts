@@ -353,7 +353,7 @@ for (const [title, call, message] of BAD_CALLS) {
 }
 
 test('a client cannot be made with wrong options', () => {
-  const addresses = [undefined, '', 'http://127.0.0.1:1', '127.0.0.1:0', '::1', 50051, [], [undefined]];
+  const addresses = [undefined, '', 'http://127.0.0.1:1', '127.0.0.1:0', '::1', 50051, '50051', 'a:50051,50052', [], [undefined]];
   for (const address of addresses) assert.throws(() => new BankClient(address as string), TypeError);
   const options = [{ timeoutMs: 0 }, { timeout: 1 }, { tls: 'certs/ca.pem' }, { tls: { ca: 'certs/ca.pem' } }, { token: Promise.resolve('secret') }, 5000];
   for (const wrong of options) assert.throws(() => new BankClient('localhost', wrong as object), TypeError);
