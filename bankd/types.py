@@ -110,8 +110,8 @@ class Linearizable:
 
 
 @attrs.frozen
-class Lease:
-    """The leader alone, under a bound on clock drift. Nodes refuse it, because no setting for that bound exists."""
+class Lease(Linearizable):
+    """Allows a leader to answer by itself, under a bound on clock drift. Nodes trust no clock, and answer it as `Linearizable`."""
 
 
 @attrs.frozen

@@ -164,10 +164,10 @@ def without_repeats(body: bytes) -> bytes:
 
 def encode_read_mode(mode: ReadMode) -> bank_pb2.ReadOptions:
     match mode:
-        case Linearizable():
-            return bank_pb2.ReadOptions()
         case Lease():
             return bank_pb2.ReadOptions(mode=bank_pb2.LEASE)
+        case Linearizable():
+            return bank_pb2.ReadOptions()
         case Bounded(max_age_ms=max_age_ms):
             return bank_pb2.ReadOptions(mode=bank_pb2.BOUNDED, max_age_ms=max_age_ms)
         case AtLeast(index=index):

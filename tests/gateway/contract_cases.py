@@ -252,9 +252,9 @@ CASES = {
             {"changed": ["~b", "~t", "~more"], "more": False},
         ),
     ],
-    "K12 the mode that is refused": [
+    "K12 a lease read": [
         (create("~a", 1), CREATED),
-        (balance("~a", mode="LEASE"), Refused("FAILED_PRECONDITION", "LEASE_NOT_CONFIGURED")),
+        (balance("~a", mode="LEASE"), {"balance": "1"}),
     ],
     "K16 batches without a row, and with too many": [
         (submit(), invalid("BATCH_EMPTY")),
@@ -267,7 +267,7 @@ CASES = {
 
 # Clients that never send such requests: they cut batches themselves, and the one for Node.js knows no leases.
 NEVER_SENT_BY = {
-    "K12 the mode that is refused": ("TypeScript",),
+    "K12 a lease read": ("TypeScript",),
     "K16 batches without a row, and with too many": ("TypeScript", "BankClient"),
     "K16 a request of more than 3.5 MiB": ("BankClient",),
 }

@@ -30,7 +30,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
 from bankd.errors import Refusal
-from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
@@ -107,8 +107,6 @@ class Reads:
                 return not self.is_within(max_age_ms, now_ns)
             case AtLeast() | Stale():
                 return False
-            case Lease():
-                raise AssertionError("lease reads are refused before they get here")
             case _:
                 assert_never(mode)
 
@@ -120,8 +118,6 @@ class Reads:
             answer(call.reply_to, refusals.overloaded())
         elif isinstance(call, DigestCall):
             self.add(attrs.evolve(call, index=call.index or ledger.applied_index), now_ns)
-        elif isinstance(call.mode, Lease):
-            answer(call.reply_to, refusals.lease_not_configured())
         elif leader_id is None and self.needs_round(call.mode, now_ns):
             answer(call.reply_to, refusals.not_leader(None))
         else:

@@ -114,14 +114,6 @@ def quarantined() -> Refusal:
     )
 
 
-def lease_not_configured() -> Refusal:
-    return Refusal(
-        Code.FAILED_PRECONDITION,
-        "LEASE_NOT_CONFIGURED",
-        "lease reads are off: they need a clock bound that the operator sets",
-    )
-
-
 def digest_forgotten(index: LogIndex, oldest: LogIndex) -> Refusal:
     return Refusal(
         Code.OUT_OF_RANGE,

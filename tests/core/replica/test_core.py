@@ -308,10 +308,16 @@ def test_bounded_read_whose_round_takes_too_long_to_be_applied_is_refused():
     assert refusal(group, "within_29").code is Code.UNAVAILABLE
 
 
-def test_lease_reads_are_refused_unless_configured():
+@pytest.mark.parametrize("node", [N1, N2], ids=["leader", "follower"])
+def test_lease_read_is_answered_only_after_a_quorum_has_confirmed_the_leader(node):
     group = led()
-    group.read(N1, "r", "a", mode=Lease())
-    assert refusal(group, "r").reason == "LEASE_NOT_CONFIGURED"
+    group.read(node, "confirmed", "a", mode=Lease())
+    group.settle()
+    assert group.answers["confirmed"] == ReadDone(NotFound(), 1, 0)
+    group.cut.add(node)
+    group.read(node, "cut off", "a", mode=Lease())
+    group.settle()
+    assert "cut off" not in group.answers
 
 
 def test_failed_leadership_transfer_is_reported_and_the_leader_continues():
