@@ -17,9 +17,9 @@ from bankd.gateway.health import SERVICE_NAME, HealthService
 from bankd.gateway.reflection import Reflection
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers, overloaded
 from bankd.grpc_server.calls import OPEN_BYTES_MAX, Service, Status
-from bankd.grpc_server.connection import REQUEST_S_MAX
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX
 from bankd.grpc_server.server import HELD_BYTES_MAX, GrpcServer
+from bankd.grpc_server.stream import REQUEST_S_MAX
 from bankd.grpc_server.transport import NoTurns, Turns
 from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
@@ -37,6 +37,12 @@ TOO_SLOW: Final = Refusal(
     Code.UNAVAILABLE,
     "REQUEST_INCOMPLETE",
     f"the request did not arrive whole within {REQUEST_S_MAX} seconds; nothing was written",
+    retryable=True,
+)
+TOO_LATE: Final = Refusal(
+    Code.DEADLINE_EXCEEDED,
+    "DEADLINE_EXCEEDED",
+    "the deadline of the call has passed; nothing was written (a watch needs no deadline)",
     retryable=True,
 )
 TOO_MANY_FIELDS: Final = Refusal(
@@ -75,6 +81,7 @@ def make_server(
         no_room=to_grpc(overloaded("too many calls and incomplete requests", open_bytes_max)),
         too_slow=to_grpc(TOO_SLOW),
         too_many_fields=to_grpc(TOO_MANY_FIELDS),
+        too_late=to_grpc(TOO_LATE),
         open_bytes_max=open_bytes_max,
     )
     return GrpcServer(

@@ -6,10 +6,11 @@ processor time for a call that does nothing, and 0.1 ms here (bench/grpc_load). 
     server.py         listens, waits for all connections in one task, and ends them gracefully
     transport.py      one connection: its socket, TLS, and what the kernel has no room for yet
     connection.py     HTTP/2 (RFC 9113), without I/O
+    stream.py         one stream of a connection
     calls.py          gRPC: messages, metadata, statuses
     reader.py         cuts what arrives into frames
     header_fields.py  decodes header fields
-    request_head.py   what they say: method, metadata, timeout
+    request_head.py   whether they are a valid request, and what they say: method, metadata, timeout
     frames.py         how frames and header fields are written
 
 Calls are answered by callbacks, not tasks: a handler gets a call and its message, and answers then or later.

@@ -2,6 +2,9 @@
 
 A handler gets the call and its request, and answers with `answer`, `fail`, or `send` and `end`, at once or later. It never waits.
 Requests may be compressed with gzip or deflate. Answers are not.
+
+A handler keeps the deadline of a call with one answer, because only it knows whether the call took effect. All other
+calls end here with DEADLINE_EXCEEDED, less than two seconds after their deadline.
 """
 
 import logging
@@ -16,10 +19,11 @@ from weakref import WeakValueDictionary
 import attrs
 
 from bankd.errors import Code
-from bankd.grpc_server.connection import Http2Connection, Stream
-from bankd.grpc_server.frames import ResponseFrames, encode_fields
+from bankd.grpc_server.connection import Http2Connection
+from bankd.grpc_server.frames import ErrorCode, ResponseFrames, encode_fields
 from bankd.grpc_server.header_fields import Fields
 from bankd.grpc_server.request_head import HeadTooLarge, joined, read_head
+from bankd.grpc_server.stream import REQUEST_S_MAX, Stream
 
 PREFIX: Final = Struct(">BL")  # of a message: whether it is compressed, and its length
 PREFIX_BYTES: Final = PREFIX.size
@@ -31,9 +35,10 @@ UNSENT_BYTES_MAX: Final = 2**20  # of a call with many answers, whose client doe
 MESSAGE_CHARS_MAX: Final = 500  # of a status: quoted it has up to 12 times as many, and a frame of header fields 16 KiB
 
 _RESPONSE: Final = ((":status", "200"), ("content-type", "application/grpc"))
-_BEGIN: Final = encode_fields(_RESPONSE)
+_ACCEPTED: Final = ("grpc-accept-encoding", "identity,deflate,gzip")  # for each client that has compressed a message
 _END: Final = encode_fields([("grpc-status", "0")])
-_ANSWERED: Final = ResponseFrames(_BEGIN, _END)
+_ANSWERED: Final = ResponseFrames(encode_fields(_RESPONSE), _END)
+_ANSWERED_COMPRESSED: Final = ResponseFrames(encode_fields((*_RESPONSE, _ACCEPTED)), _END)
 _NO_FIELDS: Final[Mapping[bytes, bytes]] = {}
 _NOT_GRPC: Final = encode_fields([(":status", "415")])
 
@@ -90,6 +95,7 @@ class Service:
     no_room: Status  # for a call, or the rest of its request, when open calls hold too much
     too_slow: Status  # for a request that does not arrive whole within REQUEST_S_MAX
     too_many_fields: Status  # for a call with more than FIELDS_BYTES_MAX
+    too_late: Status = Status(Code.DEADLINE_EXCEEDED, "the deadline of the call has passed")
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
     hosts: WeakValueDictionary[str, Host] = attrs.field(factory=WeakValueDictionary)
@@ -106,6 +112,7 @@ class Call(Stream):
     """
 
     __slots__ = (
+        "_frames",
         "_method",
         "_open_bytes",
         "_received",
@@ -133,6 +140,7 @@ class Call(Stream):
         self.on_cancel: Callable[[], None] | None = None
         self.on_end: Callable[[Code], None] | None = None
         self.on_taken: Callable[[], None] | None = None
+        self._frames = _ANSWERED
         self._repeating: Fields = ()
         self._service = service
         self._method: Method
@@ -145,13 +153,13 @@ class Call(Stream):
     def answer(self, message: bytes) -> None:
         """Send the only answer, and end the call."""
         if not self.closed:
-            self.connection.respond(self, _ANSWERED, _framed(message))
+            self.connection.respond(self, self._frames, _framed(message))
             self._ended(_OK)
 
     def fail(self, status: Status) -> None:
         if not self.closed:
-            fields = status.fields() if self._responding else [*_RESPONSE, *status.fields()]
-            self.connection.send_last_fields(self, encode_fields(fields))
+            head = b"" if self._responding else self._frames.fields
+            self.connection.send_last_fields(self, head + encode_fields(status.fields()))
             self._ended(status.code)
 
     def send(self, message: bytes) -> None:
@@ -172,7 +180,7 @@ class Call(Stream):
     def _begin_response(self) -> None:
         if not self._responding:
             self._responding = True
-            self.connection.send_fields(self, _BEGIN)
+            self.connection.send_fields(self, self._frames.fields)
 
     def _ended(self, code: Code) -> None:
         """The client may still cancel it while the answer waits for room: nothing comes of that."""
@@ -195,7 +203,7 @@ class Call(Stream):
         elif (method := self._service.methods.get(head.path)) is None:
             self.fail(Status(Code.UNIMPLEMENTED, f"there is no method {head.path.decode(errors='replace')}"))
         else:
-            self._method, self.timeout_s = method, head.timeout_s
+            self._method, self.timeout_s, self.missing_bytes = method, head.timeout_s, head.content_length
             self.fields, self._repeating = head.fields, head.repeating
             self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
@@ -226,9 +234,19 @@ class Call(Stream):
         if on_taken is not None:
             on_taken()
 
-    def expire(self) -> None:
-        if self._received or not self._method.takes_many:
+    def check(self, age_s: int) -> None:
+        is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
+        if self.unsent and is_late:  # a status cannot follow a part of a message
+            self.connection.reset(self, ErrorCode.CANCEL)
+        elif is_late and (self.goes_on or not self.client_ended):
+            self.fail(self._service.too_late)
+        elif age_s >= REQUEST_S_MAX and self._awaits_request:
             self.fail(self._service.too_slow)
+
+    @property
+    def _awaits_request(self) -> bool:
+        is_expected = bool(self._received) or not self._method.takes_many
+        return is_expected and not self.client_ended and self.trailers is None
 
     @property
     def goes_on(self) -> bool:
@@ -282,9 +300,15 @@ class Call(Stream):
         data = taken[PREFIX_BYTES:]
         if not taken[0]:
             return data
-        encoding = self.fields.get(b"grpc-encoding", b"")
+        self._frames = _ANSWERED_COMPRESSED
+        encoding = self.fields.get(b"grpc-encoding", b"identity")
+        if taken[0] > 1 or encoding == b"identity":
+            why = f"a message has the compressed flag {taken[0]}: it must be 0, or 1 in a call with a grpc-encoding"
+            self.fail(Status(Code.INTERNAL, why))
+            return None
         if encoding not in _COMPRESSED:
-            self.fail(Status(Code.UNIMPLEMENTED, "requests can be compressed with gzip or deflate"))
+            why = f"requests can be compressed with gzip or deflate, not with {encoding.decode(errors='replace')}"
+            self.fail(Status(Code.UNIMPLEMENTED, why))
             return None
         inflater = zlib.decompressobj(_EITHER_FORMAT)
         try:

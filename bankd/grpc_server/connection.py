@@ -13,7 +13,7 @@ waits: TRIES_MAX times a second, the server looks whether a blocked stream can g
 
 from collections import OrderedDict
 from collections.abc import Callable
-from itertools import takewhile
+from operator import attrgetter
 from typing import Final
 
 from bankd.grpc_server.frames import (
@@ -23,14 +23,15 @@ from bankd.grpc_server.frames import (
     END_STREAM,
     FRAME_BYTES_MAX,
     GOAWAY,
+    GOAWAY_BYTES_MIN,
     HEADERS,
     NUMBER,
     PADDED,
     PING,
     PING_BYTES,
+    PRIORITY,
     PUSH_PROMISE,
     RST_STREAM,
-    SETTING,
     SETTINGS,
     STREAM_MAX,
     WINDOW_BYTES_DEFAULT,
@@ -47,15 +48,15 @@ from bankd.grpc_server.frames import (
     encode_window_update,
 )
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX, FieldDecoder, Fields
-from bankd.grpc_server.reader import FrameReader, without_padding
+from bankd.grpc_server.reader import FrameReader, check_priority, read_settings, without_padding
+from bankd.grpc_server.request_head import Malformed, are_trailers
+from bankd.grpc_server.stream import STREAM_WINDOW_BYTES, Stream
 
 STREAMS_MAX: Final = 20_000
-STREAM_WINDOW_BYTES: Final = 4 * 2**20
 CONNECTION_WINDOW_BYTES: Final = 16 * 2**20
 RENEWED_BELOW_BYTES: Final = CONNECTION_WINDOW_BYTES // 2
 HELD_BYTES_MAX: Final = 64 * 2**20
 TRIES_MAX: Final = 5 * STREAMS_MAX
-REQUEST_S_MAX: Final = 60  # for a request to arrive whole
 LEAVE_S_MAX: Final = 3  # for the client to take what a watch has sent, when the connection is to end
 SENT_FRAME_BYTES_MAX: Final = 64 * 2**10  # a client may allow larger ones; then one answer would hold up all others
 
@@ -77,63 +78,6 @@ BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 PONG_AFTER_BYTES: Final = WINDOW_BYTES_DEFAULT // 4
 
 
-class Stream:
-    """One call on a connection. What the client sends goes to `begin`, `receive` and `cancel`, which a subclass has."""
-
-    __slots__ = (
-        "began_s",
-        "client_ended",
-        "closed",
-        "connection",
-        "credit",
-        "number",
-        "receive_window",
-        "trailers",
-        "unsent",
-    )
-
-    def __init__(self, connection: "Http2Connection", number: int) -> None:
-        self.connection = connection
-        self.number = number
-        self.began_s = connection.age_s
-        self.client_ended = False  # it sends no more
-        self.closed = False  # nothing can be sent any more
-        self.credit = 0  # how much larger the window for answers is than a new stream's
-        self.receive_window = STREAM_WINDOW_BYTES
-        self.unsent = bytearray()  # the client's windows have no room for it yet
-        self.trailers: bytes | None = None  # what ends the stream after that
-
-    def begin(self, fields: Fields) -> None:
-        raise NotImplementedError
-
-    def receive(self, data: bytes) -> None:
-        """`client_ended` says whether more can come."""
-        raise NotImplementedError
-
-    def cancel(self) -> None:
-        """The client does not wait for the answer any more. It gets nothing that is sent from now on."""
-        raise NotImplementedError
-
-    def took_all(self) -> None:
-        """The client has taken everything that was sent, and the stream goes on."""
-
-    def release(self) -> None:
-        """It is closed, and needs no memory any more."""
-
-    def expire(self) -> None:
-        """REQUEST_S_MAX is over, and the client has not ended its side."""
-        raise NotImplementedError
-
-    @property
-    def goes_on(self) -> bool:
-        """Whether it lasts as long as the client likes, such as a watch. It keeps no connection open that is to end."""
-        raise NotImplementedError
-
-    def leave(self) -> None:
-        """End a stream that `goes_on`."""
-        raise NotImplementedError
-
-
 class Http2Connection:
     def __init__(self, make_stream: Callable[["Http2Connection", int], Stream], on_output: Callable[[], None]) -> None:
         """`on_output` is called when there is something to send after there was nothing, or when the connection is finished."""
@@ -151,6 +95,8 @@ class Http2Connection:
         self._pong = b""  # the answer to a BANDWIDTH_PING, which waits
         self._bytes_until_pong = 0
         self._last_stream = 0
+        self._last_reset = 0  # the highest stream that this side has reset
+        self._credit_max = 0  # no stream has more
         self._receive_window = CONNECTION_WINDOW_BYTES
         self._send_window = WINDOW_BYTES_DEFAULT
         self._stream_window = WINDOW_BYTES_DEFAULT  # of new streams, for what is sent
@@ -201,7 +147,7 @@ class Http2Connection:
             self.finished |= not self.streams
 
     def check(self) -> None:
-        """Once a second: end calls whose requests do not arrive, and continue blocked streams that were tried too often."""
+        """Once a second: end calls whose time is over, and continue blocked streams that were tried too often."""
         self.age_s += 1
         self._tries = 0
         if self._window_grew:
@@ -210,16 +156,13 @@ class Http2Connection:
         self.idle_s = self.idle_s + 1 if all(stream.goes_on for stream in self.streams.values()) else 0
         if not self._takes_streams and self.age_s - self._refuses_since_s >= LEAVE_S_MAX:
             for stream in self._lasting_streams():
-                self._reset(stream, ErrorCode.REFUSED_STREAM)
-        for stream in list(takewhile(self._is_old, self.streams.values())):
-            if not stream.client_ended and stream.trailers is None:
-                stream.expire()
+                self.reset(stream, ErrorCode.REFUSED_STREAM)
+        for stream in list(self.streams.values()):
+            if not stream.closed:  # the end of one call may end others
+                stream.check(self.age_s - stream.began_s)
 
     def _lasting_streams(self) -> list[Stream]:
         return [stream for stream in self.streams.values() if stream.goes_on]
-
-    def _is_old(self, stream: Stream) -> bool:
-        return self.age_s - stream.began_s >= REQUEST_S_MAX
 
     def ask_alive(self) -> None:
         """Whatever the client answers is a sign of life."""
@@ -338,18 +281,22 @@ class Http2Connection:
             stream.unsent.clear()
             self._stop_waiting(stream)
         if not stream.client_ended:  # it need not send the rest
-            self.write(encode_reset(stream.number, ErrorCode.NO_ERROR))
+            self._send_reset(stream.number, ErrorCode.NO_ERROR)
         if not self._takes_streams and not self.streams:
             self.finished = True
             if not self.output:  # the client has cancelled the last call
                 self._on_output()
 
-    def _reset(self, stream: Stream, code: ErrorCode) -> None:
-        """The client broke the rules on this stream alone."""
+    def reset(self, stream: Stream, code: ErrorCode) -> None:
+        """End this stream without an answer, and cancel its call."""
         stream.client_ended = True
-        self.write(encode_reset(stream.number, code))
+        self._send_reset(stream.number, code)
         self._close(stream)
         stream.cancel()
+
+    def _send_reset(self, number: int, code: ErrorCode) -> None:
+        self._last_reset = max(self._last_reset, number)
+        self.write(encode_reset(number, code))
 
     # What is received
 
@@ -385,7 +332,11 @@ class Http2Connection:
             self._take_settings(flags, body)
         elif kind == PUSH_PROMISE:
             raise Broken(ErrorCode.PROTOCOL_ERROR, "a client cannot push")
-        # What is left is a GOAWAY, after which the client closes the connection itself, a priority, or unknown.
+        elif kind == PRIORITY:
+            check_priority(number, body)
+        elif kind == GOAWAY and len(body) < GOAWAY_BYTES_MIN:
+            raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a GOAWAY of {len(body)} bytes")
+        # What is left is a GOAWAY, after which the client closes the connection itself, or unknown.
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
         """`fields` is None if the request is malformed."""
@@ -394,25 +345,38 @@ class Http2Connection:
             return
         self._last_stream = number
         if fields is None or len(self.streams) >= STREAMS_MAX:
-            self.write(encode_reset(number, ErrorCode.PROTOCOL_ERROR if fields is None else ErrorCode.REFUSED_STREAM))
+            self._send_reset(number, ErrorCode.PROTOCOL_ERROR if fields is None else ErrorCode.REFUSED_STREAM)
             return
         self.idle_s = 0
         stream = self.streams[number] = self._make_stream(self, number)
-        stream.begin(fields)
+        try:
+            stream.begin(fields)
+        except Malformed:
+            self.reset(stream, ErrorCode.PROTOCOL_ERROR)
         if flags & END_STREAM and not stream.closed:
             self._take_data(END_STREAM, number, b"")
 
     def _take_later_fields(self, flags: int, number: int, fields: Fields | None) -> None:
         """Those that open no stream."""
         stream = self.streams.get(number)
-        if stream is not None and (fields is None or not flags & END_STREAM):
-            self._reset(stream, ErrorCode.PROTOCOL_ERROR)
+        if stream is not None and stream.client_ended:
+            self.reset(stream, ErrorCode.STREAM_CLOSED)
+        elif stream is not None and (fields is None or not flags & END_STREAM or not are_trailers(fields)):
+            self.reset(stream, ErrorCode.PROTOCOL_ERROR)
         elif stream is not None:  # trailers, which say nothing in gRPC
             self._take_data(END_STREAM, number, b"")
         elif not number & 1:
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not a client's")
         elif self._takes_streams and fields and fields[0][0].startswith(b":"):  # otherwise they were on their way
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"a second call on stream {number}")
+        else:
+            self._take_late_frame(number)
+
+    def _take_late_frame(self, number: int) -> None:
+        """Refuse data or fields for a closed stream (6.1), unless they may have crossed a reset from this side."""
+        self._check_was_open(number)
+        if self._last_reset < number <= self._last_stream:
+            self._send_reset(number, ErrorCode.STREAM_CLOSED)
 
     def _take_data(self, flags: int, number: int, body: bytes) -> None:
         size = len(body)
@@ -423,13 +387,15 @@ class Http2Connection:
             body = without_padding(body)
         stream = self.streams.get(number)
         if stream is None:
-            self._check_was_open(number)
+            self._take_late_frame(number)
             return
         stream.receive_window -= size
         if stream.receive_window < 0:
-            self._reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
+            self.reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
         elif stream.client_ended:
-            self._reset(stream, ErrorCode.STREAM_CLOSED)
+            self.reset(stream, ErrorCode.STREAM_CLOSED)
+        elif stream.missing_bytes is not None and not stream.count_content(len(body), flags & END_STREAM != 0):
+            self.reset(stream, ErrorCode.PROTOCOL_ERROR)
         else:
             stream.client_ended = flags & END_STREAM != 0
             if stream.trailers is None:  # otherwise it has its whole answer
@@ -455,28 +421,27 @@ class Http2Connection:
             self._check_was_open(number)
             return
         stream.credit += size
+        self._credit_max = max(self._credit_max, stream.credit)
         if size == 0:
-            self._reset(stream, ErrorCode.PROTOCOL_ERROR)
+            self.reset(stream, ErrorCode.PROTOCOL_ERROR)
         elif self._stream_window + stream.credit > WINDOW_BYTES_MAX:
-            self._reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
+            self.reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
         elif stream.unsent:
             self._continue(stream)
 
     def _take_settings(self, flags: int, body: bytes) -> None:
-        if len(body) % SETTING.size or (flags & ACK and body):
-            raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"settings of {len(body)} bytes")
+        settings = read_settings(flags, body)
         if flags & ACK:
             return
-        settings = dict(SETTING.iter_unpack(body))
         window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._stream_window)
-        if window > WINDOW_BYTES_MAX:
-            raise Broken(ErrorCode.FLOW_CONTROL_ERROR, f"a window of {window} bytes")
+        if window + self._credit_max > WINDOW_BYTES_MAX and self._tries <= TRIES_MAX:
+            self._tries += len(self.streams)
+            self._credit_max = max(map(attrgetter("credit"), self.streams.values()), default=0)
+            if window + self._credit_max > WINDOW_BYTES_MAX:
+                raise Broken(ErrorCode.FLOW_CONTROL_ERROR, f"a window of {window + self._credit_max} bytes")
         self._window_grew |= window > self._stream_window
         self._stream_window = window
-        allowed = settings.get(Setting.MAX_FRAME_SIZE, self._frame_bytes_max)
-        if not FRAME_BYTES_MAX <= allowed < 2**24 or settings.get(Setting.ENABLE_PUSH, 0) > 1:
-            raise Broken(ErrorCode.PROTOCOL_ERROR, "settings that cannot be")
-        self._frame_bytes_max = min(allowed, SENT_FRAME_BYTES_MAX)
+        self._frame_bytes_max = min(settings.get(Setting.MAX_FRAME_SIZE, self._frame_bytes_max), SENT_FRAME_BYTES_MAX)
         self.write(encode_frame(SETTINGS, ACK, 0))
 
     def _take_ping(self, flags: int, body: bytes) -> None:
@@ -508,7 +473,7 @@ class Http2Connection:
 
     def _check_was_open(self, number: int) -> None:
         """What comes for a stream that has ended was on its way. After `refuse_streams` this holds for newer streams too."""
-        if number == 0 or (number > self._last_stream and self._takes_streams):
+        if not number & 1 or (number > self._last_stream and self._takes_streams):
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not open")
 
 

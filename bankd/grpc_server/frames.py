@@ -37,7 +37,8 @@ HAS_PRIORITY: Final = 0x20
 SETTING: Final = Struct(">HL")
 NUMBER: Final = Struct(">L")
 PING_BYTES: Final = 8
-PRIORITY_BYTES: Final = 5  # before the fields of a HEADERS frame
+PRIORITY_BYTES: Final = 5  # of a PRIORITY frame, and before the fields of a HEADERS frame
+GOAWAY_BYTES_MIN: Final = 8
 
 
 @unique
@@ -57,6 +58,7 @@ class ErrorCode(IntEnum):
     STREAM_CLOSED = 5
     FRAME_SIZE_ERROR = 6
     REFUSED_STREAM = 7
+    CANCEL = 8
     COMPRESSION_ERROR = 9
 
 

@@ -36,6 +36,9 @@ ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)  # eac
 
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")
+# No value begins or ends with these, except a token: gRPC lets a server strip them, and programs whose token is empty
+# send "Bearer ".
+BLANKS: Final = b" \t"
 MALFORMED: Final = (b"", b"")  # stands for a field that breaks these rules
 
 _STATIC_TABLE: Final[Fields] = (MALFORMED, *HeaderTable.STATIC_TABLE)  # indexes begin with 1
@@ -101,7 +104,9 @@ class FieldDecoder:
         return (name, value), at
 
     def _check(self, field: Field) -> Field:
-        if NAME.fullmatch(field[0]) and not NOT_IN_VALUE.search(field[1]):
+        name, value = field
+        is_trimmed = value.strip(BLANKS) == value or name == b"authorization"
+        if is_trimmed and NAME.fullmatch(name) and not NOT_IN_VALUE.search(value):
             return field
         self._saw_malformed = True
         return MALFORMED

@@ -9,7 +9,6 @@ import pytest
 from bankd.errors import Code
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Status
-from bankd.grpc_server.connection import REQUEST_S_MAX
 from bankd.grpc_server.frames import (
     DATA,
     END_HEADERS,
@@ -25,6 +24,7 @@ from bankd.grpc_server.frames import (
     encode_frame,
 )
 from bankd.grpc_server.request_head import HEADS_KEPT, read_head
+from bankd.grpc_server.stream import REQUEST_S_MAX
 from tests.grpc_server.http2_client import ECHO, LATER, MANY, REQUEST_BYTES_MAX, Client, message
 
 
@@ -56,6 +56,7 @@ def test_compressed_request_is_unpacked_as_far_as_the_limit(client, encoding, co
         client.send(headers, *[encode_frame(DATA, 0, number, piece) for piece in pieces])
         client.send(encode_frame(DATA, END_STREAM, number))
     assert client.answers[1].data == message(bytes(REQUEST_BYTES_MAX))
+    assert encoding in client.answers[1].fields["grpc-accept-encoding"]
     assert status_of(client, 3)[0] is status_of(client, 5)[0] is Code.INVALID_ARGUMENT
 
 
@@ -63,15 +64,42 @@ def test_compressed_request_is_unpacked_as_far_as_the_limit(client, encoding, co
     ("encoding", "body", "code"),
     [
         ("snappy", b"", Code.UNIMPLEMENTED),
+        ("identity", b"", Code.INTERNAL),
         ("gzip", b"not compressed", Code.INTERNAL),
         ("gzip", gzip.compress(b"one") + gzip.compress(b"two"), Code.INTERNAL),
     ],
-    ids=["unknown", "not compressed", "two parts"],
+    ids=["unknown", "identity", "not compressed", "two parts"],
 )
 def test_request_that_cannot_be_unpacked_says_why(client, encoding, body, code):
     data = encode_frame(DATA, END_STREAM, 1, message(body, is_compressed=True))
     client.send(client.headers(1, ECHO, grpc_encoding=encoding), data)
     assert status_of(client)[0] is code
+    assert client.answers[1].fields["grpc-accept-encoding"] == "identity,deflate,gzip"
+
+
+@pytest.mark.parametrize(("flag", "fields"), [(1, {}), (2, {"grpc_encoding": "gzip"})])
+def test_compressed_flag_without_an_encoding_or_above_one_is_an_internal_error(client, flag, fields):
+    data = encode_frame(DATA, END_STREAM, 1, message(gzip.compress(b""), is_compressed=flag))
+    client.send(client.headers(1, ECHO, **fields), data)
+    code, why = status_of(client)
+    assert (code, f"compressed flag {flag}" in why) == (Code.INTERNAL, True)
+
+
+def test_calls_end_after_their_deadline_unless_a_handler_owes_the_only_answer(client):
+    client.send(*[client.call(number, LATER, b"", grpc_timeout="2S") for number in (1, 3, 5)])
+    client.send(client.headers(7, MANY, grpc_timeout="2S"), client.headers(9, ECHO, grpc_timeout="2S"))
+    client.send(client.headers(11, MANY))
+    _, watch, unread = (call for call, _ in client.waiting)
+    ends = []
+    watch.on_end = ends.append
+    watch.send(b"first page")
+    unread.answer(bytes(10**5))
+    for _ in range(3):  # the first check may come immediately
+        assert len(client.server.streams) == 6
+        client.server.check()
+    client.take()
+    assert [status_of(client, number)[0] for number in (3, 7, 9)] == ends * 3 == [Code.DEADLINE_EXCEEDED] * 3
+    assert (client.answers[5].reset, list(client.server.streams)) == (ErrorCode.CANCEL, [1, 11])
 
 
 def test_request_too_large_is_refused_before_it_has_come(client):
@@ -173,7 +201,7 @@ def test_calls_share_their_head_only_if_all_fields_are_the_same(client):
 
 
 def test_two_timeouts_are_none(client):
-    fields = [(":method", "POST"), (":path", LATER), ("content-type", "application/grpc")]
+    fields = [(":method", "POST"), (":scheme", "http"), (":path", LATER), ("content-type", "application/grpc")]
     block = encode_fields([*fields, ("grpc-timeout", "5S"), ("grpc-timeout", "1m")])
     client.send(encode_frame(HEADERS, END_HEADERS, 1, block), encode_frame(DATA, END_STREAM, 1, message(b"")))
     assert client.timeouts_s == [None]
@@ -236,7 +264,7 @@ def test_unknown_method_and_other_content_are_refused(client):
 
 
 def test_status_fits_into_a_frame_however_long_the_name_of_the_method_was(client):
-    client.send(client.call(1, "%" * 7000, b""))
+    client.send(client.call(1, "/" + "%" * 7000, b""))
     assert status_of(client)[0] is Code.UNIMPLEMENTED
 
 

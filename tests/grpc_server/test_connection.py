@@ -20,6 +20,7 @@ from bankd.grpc_server.frames import (
     PADDED,
     PING,
     PREFACE,
+    PRIORITY,
     PUSH_PROMISE,
     RST_STREAM,
     SETTING,
@@ -282,6 +283,27 @@ BREACHES = {
     "ping on a stream": (encode_frame(PING, 0, 1, bytes(8)), ErrorCode.PROTOCOL_ERROR),
     "goaway of one stream": (encode_frame(GOAWAY, 0, 1, bytes(8)), ErrorCode.PROTOCOL_ERROR),
     "short ping": (encode_frame(PING, 0, 0, b"x"), ErrorCode.FRAME_SIZE_ERROR),
+    "priority of no stream": (encode_frame(PRIORITY, 0, 0, b"\0\0\0\1\0"), ErrorCode.PROTOCOL_ERROR),
+    "short priority": (encode_frame(PRIORITY, 0, 1, bytes(4)), ErrorCode.FRAME_SIZE_ERROR),
+    "stream that depends on itself": (encode_frame(PRIORITY, 0, 1, b"\x80\0\0\1\0"), ErrorCode.PROTOCOL_ERROR),
+    "call that depends on itself": (
+        encode_frame(HEADERS, END_HEADERS | HAS_PRIORITY, 1, b"\0\0\0\1\0\x82"),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
+    "call without its priority": (encode_frame(HEADERS, END_HEADERS | HAS_PRIORITY, 1), ErrorCode.FRAME_SIZE_ERROR),
+    "short goaway": (encode_frame(GOAWAY, 0, 0, bytes(7)), ErrorCode.FRAME_SIZE_ERROR),
+    "wrong setting before a right one": (
+        encode_frame(SETTINGS, 0, 0, SETTING.pack(Setting.ENABLE_PUSH, 2) + SETTING.pack(Setting.ENABLE_PUSH, 0)),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
+    "data on a stream of a server": (
+        Client().call(3, ECHO, b"") + encode_frame(DATA, 0, 2),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
+    "setting that makes a window too large": (
+        Client().headers(1, ECHO) + encode_window_update(1, 2**30) + windows(2**30),
+        ErrorCode.FLOW_CONTROL_ERROR,
+    ),
     "half a reason for a reset": (encode_frame(RST_STREAM, 0, 1, b"x"), ErrorCode.FRAME_SIZE_ERROR),
 }
 
@@ -291,13 +313,6 @@ def test_breach_of_the_protocol_ends_the_connection_and_says_why(client, breach)
     data, code = BREACHES[breach]
     client.send(data)
     assert (client.goaway, client.server.finished) == (code, True)
-
-
-@pytest.mark.parametrize("fields", [{"X_Test": "1"}, {"x_test": "a\nb"}, {"x_test": "a\0b"}, {"x test": "1"}])
-def test_malformed_request_is_refused_alone(client, fields):
-    client.send(client.call(1, ECHO, b"hello", **fields), client.call(3, ECHO, b"hello"))
-    assert client.answers[1].reset == ErrorCode.PROTOCOL_ERROR
-    assert client.answers[3].data == message(b"hello")
 
 
 def test_stream_is_used_once(client):
@@ -344,6 +359,19 @@ def test_settings_are_the_first_frame_though_the_connection_goes_away_immediatel
     server = Http2Connection(None, lambda: None)
     server.go_away()
     assert server.output[0][3] == SETTINGS
+
+
+@pytest.mark.parametrize("first", [encode_frame(PING, 0, 0, bytes(8)), encode_frame(SETTINGS, ACK, 0)])
+def test_settings_must_be_the_first_frame_of_a_client(client, first):
+    client.server.reader.greeted = False
+    client.send(PREFACE, first)
+    assert client.goaway == ErrorCode.PROTOCOL_ERROR
+
+
+def test_large_window_of_a_call_that_has_ended_limits_no_setting(client):
+    client.send(client.headers(1, ECHO), encode_window_update(1, 2**30), encode_frame(RST_STREAM, 0, 1, bytes(4)))
+    client.send(windows(2**31 - 1))
+    assert client.goaway is None
 
 
 def test_preface_may_come_in_pieces():

@@ -63,6 +63,8 @@ def test_sound_and_damaged_blocks_are_decoded_as_the_library_does():
             expected = decoded(theirs, bytes(block), raw=True)
             if expected != "broken" and any(not NAME.fullmatch(k) or NOT_IN_VALUE.search(v) for k, v in expected):
                 expected = None
+            if isinstance(expected, list) and any(v.strip(b" \t") != v for _, v in expected):
+                expected = None
             assert decoded(ours, bytes(block)) == expected
             outcomes.add(type(expected))
     assert outcomes == {list, str, type(None)}
