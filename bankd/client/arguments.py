@@ -9,6 +9,7 @@ from math import isnan
 from operator import index
 from typing import Final, TypeVar
 
+from bankd.core.ledger.validation import validate_time
 from bankd.types import AtLeast, LogIndex, ReadMode
 
 T = TypeVar("T")
@@ -57,12 +58,15 @@ def seconds(name: str, value: object) -> float:
 def moment(name: str, value: object) -> int:
     """A time, as nanoseconds since 1970 UTC; None is 0. A datetime must have a time zone.
 
-    Nothing is recorded before 1970 or after 2554, so a datetime there is as good as the first or the last moment between.
+    Nothing is recorded before 1971 or after 2554, so a datetime there is as good as the first or the last moment between.
+    A number that looks like seconds, milliseconds or microseconds is refused.
     """
     if value is None:
         return 0
     if not hasattr(value, "utcoffset"):
         ns = whole(name, value, " of nanoseconds, or a datetime")
+        if (refusal := validate_time(name, ns)) is not None:
+            raise ValueError(refusal.message)
     elif (offset := value.utcoffset()) is None:
         raise ValueError(f"{name} has no time zone: give it one, as in datetime(2026, 11, 1, tzinfo=UTC)")
     else:
@@ -70,7 +74,7 @@ def moment(name: str, value: object) -> int:
 
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
-        ns = min(max(ns, 0), _NS_MAX)
+        ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1  # a node would refuse it
     if not 0 <= ns <= _NS_MAX:
         raise ValueError(f"{name} must be a time from 1970 on, not {value}")
     return ns

@@ -31,6 +31,7 @@ from bankd.core.ledger.validation import (
     validate_account_id,
     validate_create_account,
     validate_row_count,
+    validate_time,
     validate_transfers,
     validate_tx_id,
 )
@@ -283,6 +284,8 @@ def _list_transfers(body: bytes) -> Read | Refusal:
     limit = request.limit or PAGE_TRANSFERS_DEFAULT
     statuses = frozenset(request.statuses)
     if (refusal := _refuse_history(account, limit, "transfers")) is not None:
+        return refusal
+    if refusal := validate_time("since_ns", request.since_ns) or validate_time("until_ns", request.until_ns):
         return refusal
     if unknown := statuses - _STATUSES:
         return Refusal(Code.INVALID_ARGUMENT, "STATUS_UNKNOWN", f"no transfer has the status {min(unknown)}")

@@ -1,6 +1,6 @@
 """What Python programs pass where a client wants ids, amounts and times."""
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from math import inf, nan
@@ -10,6 +10,7 @@ import attrs
 import pytest
 
 from bankd.client import Stale, SyncBankClient, TransferRequest
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import InvalidArgument
 from tests.client.fake_server import FakeServer
 
@@ -83,6 +84,9 @@ WRONG = [
     ("since has no time zone", lambda bank: bank.list_transfers(since=datetime(2026, 11, 1))),
     ("until must be an int of nanoseconds, or a datetime, not str", lambda bank: bank.list_transfers(until="2026-11-01")),
     ("until must be a time from 1970 on", lambda bank: bank.list_transfers(until=-1)),
+    ("since is 1790000000, which as nanoseconds", lambda bank: bank.list_transfers(since=1_790_000_000)),
+    ("until is 1790000000000, which as nanoseconds", lambda bank: next(bank.iter_transfers(until=1_790_000_000_000))),
+    ("time is 1790000000000000, which as nanoseconds", lambda bank: bank.get_balance_at("a", time=1_790_000_000_000_000)),
     ("list_transfers has no argument 'from_'", lambda bank: next(bank.iter_transfers(from_="a"))),
     ("give either time or index", lambda bank: bank.get_balance_at("a")),
     ("index must be 1 or more", lambda bank: bank.get_balance_at("a", index=0)),
@@ -108,3 +112,14 @@ def test_batch_that_its_memos_make_larger_than_a_request_is_refused_and_nothing_
     with pytest.raises(InvalidArgument, match="use a smaller batch_size"):
         bank.transfer_many(rows, batch_size=len(rows))
     assert len(server.requests) == before
+
+
+@pytest.mark.parametrize(
+    "beginning", [0, 1, datetime.min.replace(tzinfo=UTC), datetime(1970, 1, 1, 0, 0, 2, tzinfo=UTC)]
+)
+def test_time_before_every_transfer_is_not_taken_for_a_wrong_unit(server, beginning):
+    server.reads = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as bank:
+        bank.transfer("a", "rent", 1)
+        assert len(bank.list_transfers(since=beginning).transfers) == 1
+        assert bank.list_transfers(until=beginning).transfers == ()

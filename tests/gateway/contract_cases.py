@@ -252,6 +252,10 @@ CASES = {
             {"changed": ["~b", "~t", "~more"], "more": False},
         ),
     ],
+    "K22 a time in seconds": [
+        (create("~a", 1), CREATED),
+        (history("~a", since_ns="1790000000"), invalid("TIME_NOT_NANOSECONDS")),
+    ],
     "K12 a lease read": [
         (create("~a", 1), CREATED),
         (balance("~a", mode="LEASE"), {"balance": "1"}),
@@ -265,8 +269,9 @@ CASES = {
     ],
 }
 
-# Clients that never send such requests: they cut batches themselves, and the one for Node.js knows no leases.
+# Clients that never send such requests: they cut batches and check times themselves, and the one for Node.js knows no leases.
 NEVER_SENT_BY = {
+    "K22 a time in seconds": ("TypeScript", "BankClient"),
     "K12 a lease read": ("TypeScript",),
     "K16 batches without a row, and with too many": ("TypeScript", "BankClient"),
     "K16 a request of more than 3.5 MiB": ("BankClient",),

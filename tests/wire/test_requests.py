@@ -338,3 +338,26 @@ def test_fields_unknown_here_have_a_bound(method):
     refusal = refused(method, SENT[method] + b"\x78\x00" * (UNKNOWN_BYTES_MAX // 2 + 1))
     assert (refusal.code, refusal.reason) == (Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE")
     assert str(UNKNOWN_BYTES_MAX) in refusal.message
+
+
+@pytest.mark.parametrize("field", ["since_ns", "until_ns"])
+@pytest.mark.parametrize(
+    ("time_ns", "is_refused"),
+    [
+        pytest.param(1_790_000_000, True, id="seconds"),
+        pytest.param(253_402_300_799, True, id="the year 9999 in seconds"),
+        pytest.param(1_790_000_000_000, True, id="milliseconds"),
+        pytest.param(1_790_000_000_000_000, True, id="microseconds"),
+        pytest.param(1_790_000_000_000_000_000, False, id="nanoseconds"),
+        pytest.param(0, False, id="none"),
+        pytest.param(1, False, id="what clients send for a time before 1970"),
+        pytest.param(5 * 3600 * 10**9, False, id="the beginning of 1970 in New York"),
+    ],
+)
+def test_time_in_another_unit_than_nanoseconds_is_refused(field, time_ns, is_refused):  # K22
+    body = ledger_pb2.ListTransfersRequest(**{field: time_ns}).SerializeToString()
+    request = decode_request(Method.LIST_TRANSFERS, body)
+    if is_refused:
+        assert (request.reason, request.metadata) == ("TIME_NOT_NANOSECONDS", {"field": field})
+    else:
+        assert getattr(request.query, field) == time_ns

@@ -41,6 +41,7 @@ REQUEST_ID_INVALID: Final = "REQUEST_ID_INVALID"
 REVERSES_INVALID: Final = "REVERSES_INVALID"
 SAME_ACCOUNT: Final = "SAME_ACCOUNT"
 SYSTEM_ACCOUNT: Final = "SYSTEM_ACCOUNT"
+TIME_NOT_NANOSECONDS: Final = "TIME_NOT_NANOSECONDS"
 
 SYSTEM_PREFIX: Final = "@"  # of accounts that belong to the system: clients may only read them
 
@@ -49,6 +50,10 @@ _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
+
+# A time of our days in seconds, milliseconds or microseconds is in this range. As nanoseconds it is a moment of 1970.
+_MISREAD_TIMES_NS: Final = range(10**8, 365 * 86_400 * 10**9)
+_QUARTER_HOUR_NS: Final = 900 * 10**9
 
 
 def validate_create_account(command: CreateAccount) -> Refusal | None:
@@ -115,6 +120,20 @@ def validate_memo(memo: str) -> Refusal | None:
 def validate_reference(reference: str) -> Refusal | None:
     """Return why this reference is refused (K19), or None."""
     return _validate_text("reference", reference, REFERENCE_BYTES_MAX, REFERENCE_INVALID)
+
+
+def validate_time(field: str, time_ns: int) -> Refusal | None:
+    """Return why the time of a query is refused (K22), or None: it looks like a time in a larger unit.
+
+    A whole quarter of an hour passes, because programs write "the beginning" as 1 January 1970 in their time zone.
+    """
+    if time_ns not in _MISREAD_TIMES_NS or time_ns % _QUARTER_HOUR_NS == 0:
+        return None
+    message = (
+        f"{field} is {time_ns}, which as nanoseconds is a moment in 1970 "
+        "(multiply seconds by 1000000000, milliseconds by 1000000, and microseconds by 1000)"
+    )
+    return _refuse(TIME_NOT_NANOSECONDS, message, field=field)
 
 
 def rows_well_formed(command: SubmitTransfers) -> bool:
