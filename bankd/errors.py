@@ -14,6 +14,8 @@ from typing import ClassVar
 
 import attrs
 
+from bankd.json_result import Json, JsonResult
+
 
 @unique
 class Code(IntEnum):
@@ -67,7 +69,7 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
     return kind.__new__(kind, *args)
 
 
-class BankError(Exception):
+class BankError(Exception, JsonResult):
     """A call failed. Raised by the clients; `code` and `reason` are for programs."""
 
     __reduce__ = _reduce
@@ -92,7 +94,7 @@ class BankError(Exception):
     def metadata(self) -> Mapping[str, str]:
         return self.refusal.metadata
 
-    def to_dict(self) -> dict[str, object]:
+    def to_dict(self) -> Json:
         """Ready for JSON, in the shape of `bankctl -o json`."""
         return {
             "code": self.code.name,
@@ -148,7 +150,10 @@ class LimitExceeded(TransferRefused):
 
 
 class InvalidReversal(TransferRefused):
-    """Of the transfer to reverse only `left` was left (minor units): 0 if all was returned, or if it cannot be reversed."""
+    """Of the transfer to reverse only `left` was left (minor units): 0 if all was returned, or if it cannot be reversed.
+
+    A transfer can be reversed at most 100 times. If `reverse` meets that limit, `metadata["limit"]` has it.
+    """
 
     @property
     def left(self) -> int:

@@ -12,14 +12,15 @@ import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 
-VALUES = frozenset({"types", "errors", "status", "address", "units", "core.versions"})
+VALUES = frozenset({"types", "errors", "json_result", "status", "address", "units", "core.versions"})
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset(),
     "address": frozenset(),
     "units": frozenset(),
-    "errors": frozenset(),
-    "status": frozenset({"types"}),
+    "json_result": frozenset(),
+    "errors": frozenset({"json_result"}),
+    "status": frozenset({"json_result", "types"}),
     "cluster_view": VALUES,
     "core.versions": frozenset(),
     "core.ledger": VALUES,
@@ -98,7 +99,10 @@ MAY_IMPORT = {
         "tracing.setup",
     },
 }
-PURE = frozenset({"types", "errors", "status", "cluster_view", "core.versions", "auth", "simulator.world"}) | CORE
+PURE = (
+    frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
+    | CORE
+)
 PURE_MODULES = frozenset({
     "__future__", "abc", "array", "attrs", "bisect", "collections", "enum", "fastcrc", "functools", "hashlib",
     "heapq", "itertools", "math", "operator", "re", "struct", "textwrap", "types", "typing", "unicodedata", "zlib",

@@ -203,7 +203,8 @@ class BankOperations(Client, Protocol):
             raise TypeError("give either time or index")
         if index is not None and index < 1:
             raise ValueError(f"index must be 1 or more, not {index}")
-        conditions = Conditions(until=time, until_index=index or 0, newest_first=True)
+        until_ns = None if time is None else moment("time", time)
+        conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
         if read is not None:
             conditions["read"] = read
         page = await BankOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
@@ -283,7 +284,8 @@ class BankOperations(Client, Protocol):
         This is a transfer of its own, with the id `tx_id`. Without `amount` it returns all that is left.
 
         Raises:
-          InvalidReversal: less is left, because other reversals were made, or the original moved no money.
+          InvalidReversal: less is left, because other reversals were made, or the original moved no money, or it has
+            100 reversals already, which is the limit (K20).
           InsufficientFunds: the account that was paid has too little.
           AccountNotFound: there is no such transfer.
           IdConflict: as `transfer`.
@@ -297,7 +299,7 @@ class BankOperations(Client, Protocol):
         row = calls.reversal_row(first, amount, _id(self, tx_id), memo, reference)
         done = await self._driver.run_transfer(row, max(ends_s - self._driver.now(), CALL_S_MIN))
         if done.error is not None:
-            raise done.error
+            raise calls.reversal_error(first, done.error)
         return done
 
     async def get_transfer_status(

@@ -22,8 +22,9 @@ from bankd.client.results import (
     Transfer,
     TransferRequest,
     TransfersPage,
+    new_transfer,
 )
-from bankd.client.transfers import TransferBatch, TransferRow, columns_of
+from bankd.client.transfers import TransferBatch, TransferRow, columns_of, with_refusal
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.validation import (
@@ -33,7 +34,7 @@ from bankd.core.ledger.validation import (
     validate_tx_id,
 )
 from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE
-from bankd.errors import Code, Refusal
+from bankd.errors import BankError, Code, InvalidReversal, Refusal
 from bankd.status import (
     ClusterVersion,
     DigestReport,
@@ -45,7 +46,17 @@ from bankd.status import (
     SnapshotPart,
     SnapshotTaken,
 )
-from bankd.types import BATCH_TRANSFERS_MAX, LINEARIZABLE, AccountId, LogIndex, NodeId, ReadMode, TransferStatus, TxId
+from bankd.types import (
+    BATCH_TRANSFERS_MAX,
+    LINEARIZABLE,
+    REVERSALS_MAX,
+    AccountId,
+    LogIndex,
+    NodeId,
+    ReadMode,
+    TransferStatus,
+    TxId,
+)
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
@@ -200,6 +211,16 @@ def reversal_row(original: Transfer, amount: int, tx_id: str, memo: str, referen
     return transfer_row(original.target, original.source, amount, tx_id, memo, reference, original.tx_id)
 
 
+def reversal_error(original: Transfer, error: BankError) -> BankError:
+    """Name the limit if that is why a reversal was refused. The ledger records only that nothing could be returned."""
+    rest = original.amount - original.reversed
+    if not isinstance(error, InvalidReversal) or error.left or not rest or len(original.reversals) < REVERSALS_MAX:
+        return error
+    message = f"transfer {original.tx_id} has {REVERSALS_MAX} reversals already, which is the limit for one transfer"
+    metadata = {**error.metadata, "limit": str(REVERSALS_MAX)}
+    return to_error(attrs.evolve(error.refusal, message=message, metadata=metadata))
+
+
 def batches(
     transfers: Iterable[TransferRequest], batch_size: int, make_ids: Callable[[int], list[str]]
 ) -> Iterable[TransferBatch]:
@@ -305,7 +326,7 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int) -> Call[SnapshotPart]:
 def _transfer(record: TransferRecord, balance: int | None = None) -> Transfer:
     fields = (record.source, record.target, record.amount, record.status, record.index, record.time_ns)
     texts = (record.memo, record.reference, record.reverses)
-    return Transfer(
+    transfer = new_transfer(
         record.tx_id,
         *fields,
         record.available,
@@ -316,6 +337,7 @@ def _transfer(record: TransferRecord, balance: int | None = None) -> Transfer:
         balance,
         record.missing,
     )
+    return with_refusal(transfer)
 
 
 def _change(change: codec.ReadChange) -> Change:

@@ -5,6 +5,7 @@ leader; an index is the log index that the answer reflects, fit for a later `at_
 
 `to_dict` makes what a web handler can return: ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are
 text, since JavaScript and others round them, statuses are names, times are RFC 3339 in UTC, and what is not known is left out.
+FastAPI returns a result in that shape by itself (bankd/json_result.py).
 """
 
 import time
@@ -12,10 +13,9 @@ from typing import Any
 
 import attrs
 
-from bankd.errors import BankError
+from bankd.errors import BankError, TransferRefused
+from bankd.json_result import Json, JsonResult
 from bankd.types import AtLeast, Bounded, Linearizable, ReadMode, TransferStatus
-
-Json = dict[str, object]
 
 
 def rfc3339(time_ns: int) -> str:
@@ -39,8 +39,26 @@ def _known(fields: Json) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-@attrs.frozen
-class Account:
+class _Result(JsonResult):
+    """A pickle of an older version lacks the newer fields. They get their defaults."""
+
+    __slots__ = ()
+
+    def __getstate__(self) -> dict[str, Any]:
+        return attrs.asdict(self, recurse=False)  # type: ignore[arg-type]
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        for field in attrs.fields(type(self)):  # type: ignore[arg-type]
+            object.__setattr__(self, field.name, state.get(field.name, field.default))
+
+
+def _beyond_status(error: BankError | None) -> str | None:
+    """Return what is compared of a transfer's error. A recorded refusal says no more than the status does."""
+    return None if error is None or isinstance(error, TransferRefused) else error.reason
+
+
+@attrs.frozen(getstate_setstate=False)
+class Account(_Result):
     """An account as of `index`.
 
     `create_account` answers with the account as it was opened: the balance is the opening one, and
@@ -71,8 +89,8 @@ class Account:
         )
 
 
-@attrs.frozen
-class Balance:
+@attrs.frozen(getstate_setstate=False)
+class Balance(_Result):
     """A balance as of `index`; `age_ms` says how old that may be, for the read modes `Bounded` and `Stale`."""
 
     account: str
@@ -94,14 +112,15 @@ class Balance:
         )
 
 
-@attrs.frozen
-class Transfer:
+@attrs.frozen(getstate_setstate=False)
+class Transfer(_Result):
     """The outcome of one transfer.
 
     `index` and `time_ns` are those of the log entry that decided it first, on a retry as well.
-    `available` is the balance found when the funds did not suffice, or what was left to reverse when that was too little. `error` is set only where a row
-    stands in place of an exception (`try_transfer`, `transfer_many`): the ledger's refusal, an id
-    conflict, or what kept the answer away. Without a recorded outcome the status is UNKNOWN.
+    `available` is the balance found when the funds did not suffice, or what was left to reverse when that was too little.
+
+    `error` is None if the money moved, wherever the transfer comes from. Otherwise it is what `transfer` raises: the
+    ledger's refusal, an id conflict, or what kept the answer away. Without a recorded outcome the status is UNKNOWN.
     """
 
     tx_id: str
@@ -112,7 +131,7 @@ class Transfer:
     index: int
     time_ns: int
     available: int | None = None
-    error: BankError | None = None
+    error: BankError | None = attrs.field(default=None, eq=_beyond_status)
     memo: str = ""
     reference: str = ""
     reverses: str = ""  # the id of the transfer that this one reverses
@@ -122,6 +141,11 @@ class Transfer:
     missing: tuple[str, ...] = ()  # INVALID_ACCOUNT: the accounts that did not exist then
     # The id was recorded before, at `time_ns`, and nothing moved now. Not compared: the answer to a retry equals the first answer.
     repeated: bool = attrs.field(default=False, eq=False)
+
+    @property
+    def ok(self) -> bool:
+        """Whether the money moved. If not, `error` says why: after `OutcomeUnknown` it may have moved nevertheless."""
+        return self.status is TransferStatus.COMMITTED_OK
 
     def to_dict(self) -> Json:
         """For JSON; see the module. `error` is that of `BankError.to_dict`."""
@@ -166,8 +190,8 @@ def new_transfer(*fields: Any) -> Transfer:
     return transfer
 
 
-@attrs.frozen
-class Change:
+@attrs.frozen(getstate_setstate=False)
+class Change(_Result):
     """What changed the bank: an account that was opened, or a transfer that was decided, also one that was refused.
 
     `position` is right behind it: a watch that begins `after` it goes on with the next change. Positions mean the same on every node, for ever.
@@ -197,8 +221,8 @@ class Change:
         )
 
 
-@attrs.frozen
-class TransferRequest:
+@attrs.frozen(getstate_setstate=False)
+class TransferRequest(_Result):
     """One intended transfer. Without a `tx_id` the client makes one and keeps it over every retry."""
 
     source: str
@@ -210,8 +234,8 @@ class TransferRequest:
     reverses: str = ""  # the id of the transfer whose money this one returns; `source` is its target
 
 
-@attrs.frozen
-class AccountsPage:
+@attrs.frozen(getstate_setstate=False)
+class AccountsPage(_Result):
     """Accounts in byte order of their ids; `more` says that another page follows the last one."""
 
     accounts: tuple[Account, ...]
@@ -225,8 +249,8 @@ class AccountsPage:
         return {"accounts": accounts, "more": self.more, "index": str(self.index), "age_ms": str(self.age_ms)}
 
 
-@attrs.frozen
-class TransfersPage:
+@attrs.frozen(getstate_setstate=False)
+class TransfersPage(_Result):
     """Recorded transfers as of `index`. A page may be empty: others follow as long as there is a `next_page_token`.
 
     `balance` is what the account held where the first page begins: before its first transfer if the oldest come first, otherwise after it.
@@ -252,8 +276,8 @@ class TransfersPage:
         )
 
 
-@attrs.frozen
-class ChangesPage:
+@attrs.frozen(getstate_setstate=False)
+class ChangesPage(_Result):
     """Changes in log order. `position` is behind the last one, or, if there are no more yet, behind all that was looked at.
 
     With `more` the next page can be read at once. This one may be empty nevertheless.

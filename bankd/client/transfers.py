@@ -21,6 +21,7 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, Code, InvalidArgument, OutcomeUnknown, Refusal
 from bankd.types import (
     BALANCE_MAX,
+    REVERSALS_MAX,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     LogIndex,
@@ -243,25 +244,34 @@ def _own_result(transfer: Transfer, outcome: int, detail: RowDetail | None) -> T
         missing=detail.missing,
         repeated=detail.repeated,
     )
-    refusal = _row_refusal(transfer, outcome, detail)
-    return transfer if refusal is None else attrs.evolve(transfer, error=to_error(refusal))
+    if status is _UNKNOWN:
+        return attrs.evolve(transfer, error=to_error(_not_recorded(transfer, outcome, detail.differs)))
+    return with_refusal(transfer)
 
 
-def _row_refusal(transfer: Transfer, outcome: int, detail: RowDetail) -> Refusal | None:
-    if outcome == _OK:
-        return None
-    ids = {"client_tx_id": transfer.tx_id, "from": transfer.source, "to": transfer.target}
-    if outcome == ROW_ID_CONFLICT:
-        message = f"id {transfer.tx_id} is recorded with other fields: {', '.join(detail.differs)}"
-        return Refusal(
-            Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata={**ids, "differs": ",".join(detail.differs)}
-        )
+def with_refusal(recorded: Transfer) -> Transfer:
+    """Return a recorded transfer with the `error` that its status stands for."""
+    return recorded if recorded.ok else attrs.evolve(recorded, error=to_error(_recorded_refusal(recorded)))
+
+
+def _ids(transfer: Transfer) -> dict[str, str]:
+    return {"client_tx_id": transfer.tx_id, "from": transfer.source, "to": transfer.target}
+
+
+def _not_recorded(transfer: Transfer, outcome: int, differs: Sequence[str]) -> Refusal:
+    ids = _ids(transfer)
     if outcome == ROW_MALFORMED:
         return Refusal(Code.INVALID_ARGUMENT, "COMMAND_MALFORMED", "the transfer is malformed", metadata=ids)
+    message = f"id {transfer.tx_id} is recorded with other fields: {', '.join(differs)}"
+    return Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata={**ids, "differs": ",".join(differs)})
+
+
+def _recorded_refusal(transfer: Transfer) -> Refusal:
+    ids = _ids(transfer)
     if transfer.reverses:
         ids["reverses"] = transfer.reverses
     if transfer.status in _WITH_AVAILABLE:
-        ids |= {"available": str(detail.available or 0), "needed": str(transfer.amount)}
+        ids |= {"available": str(transfer.available or 0), "needed": str(transfer.amount)}
     if transfer.missing:
         ids["missing"] = ",".join(transfer.missing)
     message = _refusal_message(transfer)
@@ -279,7 +289,10 @@ def _refusal_message(transfer: Transfer) -> str:
             missing = " and ".join(transfer.missing) or f"{transfer.source} or {transfer.target}"
             return f"{missing} did not exist"
         case TransferStatus.COMMITTED_INVALID_REVERSAL if not transfer.available:
-            return f"nothing of transfer {transfer.reverses} could be reversed"
+            return (
+                f"nothing of transfer {transfer.reverses} could be reversed (all was returned, it had the limit of "
+                f"{REVERSALS_MAX} reversals, it moved no money between these accounts, or it is a reversal itself)"
+            )
         case TransferStatus.COMMITTED_INVALID_REVERSAL:
             return f"{transfer.available} of transfer {transfer.reverses} was left to reverse, {transfer.amount} needed (minor units)"
         case _:

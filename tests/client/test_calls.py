@@ -22,7 +22,7 @@ from bankd.errors import (
     Refusal,
     Unavailable,
 )
-from bankd.types import BALANCE_MAX, LINEARIZABLE, LogIndex, TransferStatus
+from bankd.types import BALANCE_MAX, LINEARIZABLE, REVERSALS_MAX, LogIndex, TransferStatus
 from bankd.wire.requests import Read, decode_request
 from tests.client.every_client import every_client
 from tests.client.fake_server import (
@@ -317,3 +317,39 @@ async def test_request_larger_than_the_sockets_buffers_is_sent(client, server):
     results = await client.transfer_many(rows, batch_size=4000)
     assert sum(result.error is None for result in results) == 1000
     assert server.connections == 1
+
+
+@pytest.mark.parametrize(
+    ("request_", "kind"),
+    [
+        (TransferRequest("a", "b", 1, "t"), type(None)),
+        (TransferRequest("b", "a", 10**6, "t"), InsufficientFunds),
+        (TransferRequest("a", "unknown", 1, "t"), InvalidAccount),
+        (TransferRequest("a", "b", 1, "t", reverses="unknown"), InvalidReversal),
+    ],
+)
+def test_transfer_has_the_same_error_wherever_it_comes_from(server, request_, kind):
+    server.reads = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as bank:
+        [sent] = bank.transfer_many([request_])
+        [listed] = bank.iter_transfers()
+        watched = bank.list_changes(after=0).changes[-1].transfer
+        for found in (sent, bank.get_transfer_status("t"), listed, watched):
+            assert (type(found.error), found.ok) == (kind, kind is type(None))
+            assert found.to_dict() == sent.to_dict()
+            assert (found, hash(found)) == (sent, hash(sent))
+        assert not bank.try_transfer("a", "b", 77, tx_id="t").ok, "an id conflict"
+
+
+@pytest.mark.parametrize(("amount", "names_limit"), [(REVERSALS_MAX + 1, True), (REVERSALS_MAX, False)])
+def test_reversal_beyond_the_limit_names_it_unless_all_was_returned(server, amount, names_limit):  # K20
+    server.reads = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as bank:
+        bank.create_account("rich", initial_balance=amount)
+        bank.transfer("rich", "b", amount, tx_id="t")
+        bank.transfer_many([TransferRequest("b", "rich", 1, f"r{n}", reverses="t") for n in range(REVERSALS_MAX)])
+        with pytest.raises(InvalidReversal) as refused:
+            bank.reverse("t", 1)
+        assert ("has 100 reversals already" in str(refused.value)) is names_limit
+        assert refused.value.metadata.get("limit") == ("100" if names_limit else None)
+        assert bank.reverse("t", tx_id="r99").repeated, "the last one that was made may be sent again"

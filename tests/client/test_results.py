@@ -1,5 +1,6 @@
 """Results as a web handler returns them."""
 
+import base64
 import json
 import pickle
 
@@ -8,7 +9,18 @@ import pytest
 
 from bankctl.columns import to_json
 from bankctl.commands import accounts, transfers
-from bankd.client import Account, AccountsPage, AtLeast, Balance, Bounded, Stale, Transfer
+from bankd.client import (
+    Account,
+    AccountsPage,
+    AtLeast,
+    Balance,
+    Bounded,
+    Change,
+    ChangesPage,
+    Stale,
+    Transfer,
+    TransfersPage,
+)
 from bankd.client.results import new_transfer
 from bankd.errors import Code, InsufficientFunds, Refusal
 from bankd.types import LINEARIZABLE, LogIndex, TransferStatus
@@ -90,3 +102,50 @@ def test_transfer_that_was_made_the_short_way_is_as_any_other():
     assert attrs.evolve(transfer, amount=8).amount == 8
     with pytest.raises(attrs.exceptions.FrozenInstanceError):
         transfer.amount = 8
+
+
+RESULTS = [
+    account(),
+    Balance("a", 5, 9, 12, Stale()),
+    transfer(REFUSED),
+    REFUSED,
+    AccountsPage((account(),), True, 9, 0),
+    TransfersPage((transfer(), transfer(REFUSED)), "", 9, 0),
+    ChangesPage((Change("9_1", account()), Change("9", None, transfer(REFUSED))), "9", False, 9, 0),
+]
+
+
+@pytest.mark.parametrize("result", RESULTS, ids=lambda result: type(result).__name__)
+def test_result_gives_its_json_in_both_ways_in_which_fastapi_asks(result):
+    assert json.loads(json.dumps(dict(result))) == result.to_dict()
+    schema = type(result).__get_pydantic_core_schema__(None, None)
+    assert isinstance(result, schema["cls"])
+    assert schema["serialization"]["function"](result) == result.to_dict()
+    with pytest.raises(TypeError, match="not iterable"):
+        list(result)
+
+
+PICKLES = {
+    "0.1.0": (
+        "gASVSgEAAAAAAABdlCiMFGJhbmtkLmNsaWVudC5yZXN1bHRzlIwIVHJhbnNmZXKUk5QpgZR9lCiMBXR4X2lklIwCdDGUjAZzb3VyY2WUjAFh"
+        "lIwGdGFyZ2V0lIwBYpSMBmFtb3VudJRLBYwGc3RhdHVzlIwIYnVpbHRpbnOUjAdnZXRhdHRylJOUjAtiYW5rZC50eXBlc5SMDlRyYW5zZmVy"
+        "U3RhdHVzlJOUjAxDT01NSVRURURfT0uUhpRSlIwFaW5kZXiUSwmMB3RpbWVfbnOUS0aMCWF2YWlsYWJsZZROjAVlcnJvcpROdWJoAYwHQWNj"
+        "b3VudJSTlCmBlH2UKIwHYWNjb3VudJRoCYwHYmFsYW5jZZRLAYwPaW5pdGlhbF9iYWxhbmNllEsCjA1jcmVhdGVkX2luZGV4lEsDjApjcmVh"
+        "dGVkX25zlEsEaBdLCXViZS4="
+    ),
+    "0.2.0": (
+        "gASVpgEAAAAAAABdlCiMFGJhbmtkLmNsaWVudC5yZXN1bHRzlIwIVHJhbnNmZXKUk5QpgZR9lCiMBXR4X2lklIwCdDGUjAZzb3VyY2WUjAFh"
+        "lIwGdGFyZ2V0lIwBYpSMBmFtb3VudJRLBYwGc3RhdHVzlIwIYnVpbHRpbnOUjAdnZXRhdHRylJOUjAtiYW5rZC50eXBlc5SMDlRyYW5zZmVy"
+        "U3RhdHVzlJOUjAxDT01NSVRURURfT0uUhpRSlIwFaW5kZXiUSwmMB3RpbWVfbnOUS0aMCWF2YWlsYWJsZZROjAVlcnJvcpROjARtZW1vlIwA"
+        "lIwJcmVmZXJlbmNllGgcjAhyZXZlcnNlc5RoHIwIcmV2ZXJzZWSUSwCMCXJldmVyc2Fsc5QpjAdiYWxhbmNllE6MB21pc3NpbmeUKYwIcmVw"
+        "ZWF0ZWSUiXViaAGMB0FjY291bnSUk5QpgZR9lCiMB2FjY291bnSUaAloIUsBjA9pbml0aWFsX2JhbGFuY2WUSwKMDWNyZWF0ZWRfaW5kZXiU"
+        "SwOMCmNyZWF0ZWRfbnOUSwRoF0sJaCOJdWJlLg=="
+    ),
+}
+
+
+@pytest.mark.parametrize("version", PICKLES)
+def test_pickle_that_a_released_version_wrote_is_a_whole_result(version):
+    loaded = pickle.loads(base64.b64decode(PICKLES[version]))
+    expected = [Transfer("t1", "a", "b", 5, TransferStatus.COMMITTED_OK, 9, 70), Account("a", 1, 2, 3, 4, 9)]
+    assert list(map(repr, loaded)) == list(map(repr, expected))

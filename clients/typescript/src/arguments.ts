@@ -26,7 +26,7 @@ const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\
 // Of a transfer, and of a result. That may be sent again as it is: its id is the same.
 const TRANSFER_FIELDS: Fields<TransferRequest> = { from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false };
 const RESULT_FIELDS: readonly string[] = [
-  'status', 'index', 'time', 'available', 'missing', 'repeated', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
+  'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
 ];
 
 /** Returns `value`, an object without other fields than these. A misspelt one would count as left out. */

@@ -6,10 +6,10 @@ import { BankError, InvalidArgumentError, toError } from './errors.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, SubmitTransfersRequestSchema, type TransferDetail } from './pb/bankd/pb/ledger_pb.js';
-import { refusalOf, toTransfer, type Row, type SentTransfer } from './results.js';
+import { toTransfer, type Row, type SentTransfer } from './results.js';
 
 /** A transfer that moved money, or one that did not, with the error that `transfer` would have thrown. */
-export type TransferResult = (SentTransfer & { readonly error?: undefined }) | (Row & { readonly error: BankError });
+export type TransferResult = (SentTransfer & { readonly error?: undefined }) | (Row & { readonly ok: false; readonly error: BankError });
 
 const ID_CONFLICT = 255; // in place of a TransferStatus
 
@@ -37,10 +37,10 @@ export async function sendBatch(caller: Caller, rows: readonly Row[], options: C
     if (invalid !== undefined) {
       // The gateway did nothing of the request, because of this row alone.
       const results = await sendBatch(caller, rows.filter((row) => row !== invalid), options);
-      results.splice(number, 0, { ...invalid, error: ofRow(error, invalid) });
+      results.splice(number, 0, { ...invalid, ok: false, error: ofRow(error, invalid) });
       return results;
     }
-    return rows.map((row) => ({ ...row, error: ofRow(error, row) }));
+    return rows.map((row) => ({ ...row, ok: false, error: ofRow(error, row) }));
   }
 }
 
@@ -54,11 +54,10 @@ function toResult(row: Row, outcome: number, index: bigint, timeNs: bigint, deta
     const differs = detail?.differs ?? [];
     const message = `id ${row.txId} is recorded with other fields: ${differs.join(', ')}`;
     const metadata = { client_tx_id: row.txId, differs: differs.join(',') };
-    return { ...row, error: toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata }) };
+    return { ...row, ok: false, error: toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata }) };
   }
-  const transfer = toTransfer(row, { index, timeNs, ...detail, status: outcome });
-  const error = refusalOf(transfer);
-  return error === undefined ? { ...transfer, repeated: detail?.repeated ?? false } : { ...row, error };
+  const { error, ...transfer } = toTransfer(row, { index, timeNs, ...detail, status: outcome });
+  return error === undefined ? { ...transfer, repeated: detail?.repeated ?? false } : { ...row, ok: false, error };
 }
 
 /** The error of a whole request, with the id of one of its rows. */

@@ -26,7 +26,6 @@ import { CALL_FIELDS, parseTimeout, type BankClientOptions, type CallOptions } f
 import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
 import { GetAccountRequestSchema, LedgerService, ListAccountsRequestSchema, ListChangesRequestSchema, ListTransfersRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import {
-  refusalOf,
   toAccount,
   toChange,
   toListed,
@@ -226,8 +225,7 @@ export class BankClient {
     const limits = check.withFields('options', options, CALL_FIELDS);
     const answer = await this.#caller.call(BankService.method.transfer, request, limits, { client_tx_id: txId });
     const done = toTransfer(asked, answer);
-    const refusal = refusalOf(done);
-    if (refusal !== undefined) throw refusal;
+    if (done.error !== undefined) throw done.error;
     return { ...done, repeated: answer.repeated };
   }
 

@@ -27,6 +27,10 @@ export interface Transfer {
   readonly available: bigint | undefined;
   /** The accounts that did not exist then, if that was the reason. */
   readonly missing: readonly string[];
+  /** Whether the money moved. */
+  readonly ok: boolean;
+  /** If it did not, what `transfer` throws. */
+  readonly error?: BankError | undefined;
 }
 
 /** The answer to a transfer. */
@@ -142,7 +146,9 @@ export interface Outcome {
 export type Row = Pick<Transfer, 'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses'>;
 
 export function toTransfer(row: Row, { status, index, timeNs, available, missing = [] }: Outcome): Transfer {
-  return { ...row, status: (Status[status] ?? 'UNKNOWN') as TransferStatus, index, time: toDate(timeNs), available, missing };
+  const name = (Status[status] ?? 'UNKNOWN') as TransferStatus;
+  const transfer = { ...row, status: name, index, time: toDate(timeNs), available, missing, ok: name === 'COMMITTED_OK' };
+  return transfer.ok ? transfer : { ...transfer, error: refusalOf(transfer) };
 }
 
 export function toListed(message: ListedMessage): ListedTransfer {
@@ -167,7 +173,7 @@ function toDate(timeNs: bigint): Date {
 }
 
 /** The error of a transfer by its answer; undefined for one that moved money. */
-export function refusalOf({ txId, from, to, amount, reverses, status, available = 0n, missing }: Transfer): BankError | undefined {
+function refusalOf({ txId, from, to, amount, reverses, status, available = 0n, missing }: Transfer): BankError | undefined {
   const ids = { client_tx_id: txId, from, to };
   const refused = (reason: string, message: string, metadata: Refusal['metadata'] = ids) =>
     toError({ code: 'FAILED_PRECONDITION', reason, message, retryable: false, metadata });
