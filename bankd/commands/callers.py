@@ -30,12 +30,14 @@ def declare_cert(parser: Parser) -> None:
         dest="hosts",
         action="append",
         default=[],
-        help="a host name or IP address under which gRPC clients reach a gateway; may be repeated",
+        help="a host name or IP address under which gRPC clients and browsers reach it; may be repeated",
     )
     flags.add_argument(
         "--days", metavar="N", type=whole(1, 3650), help="how long it is valid; default: 3650 for a CA, otherwise 365"
     )
-    flags.add_argument("--replace", action="store_true", help="replace the files if they exist")
+    flags.add_argument(
+        "--replace", action="store_true", help="replace the files if they exist; without --host, their hosts are kept"
+    )
 
 
 def cert(options: argparse.Namespace) -> int:

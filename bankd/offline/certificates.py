@@ -4,6 +4,8 @@
 with the same names (`bankd/tls/names.py`).
 
 A private key is written with mode 0600. No file is replaced unless that is asked for.
+
+A certificate that replaces another one keeps its hosts, unless others are given.
 """
 
 import os
@@ -20,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bankd.address import split_address
+from bankd.commandline.output import tell
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
@@ -74,7 +77,7 @@ def make_certificate(
     """
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = ca.certificate
-    names = [x509.UniformResourceIdentifier(str(name)), *map(_host_name, hosts)]
+    names = [x509.UniformResourceIdentifier(str(name)), *dict.fromkeys(map(_host_name, hosts))]
     uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if name.holder is Holder.NODE or hosts:
         uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
@@ -124,15 +127,27 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _host_name(host: str) -> x509.GeneralName:
-    """Raises UsageError."""
+    """Convert a host as addresses have it. A certificate has no brackets, zone or final dot (RFC 5280, 4.2.1.6).
+
+    Raises UsageError.
+    """
     try:
-        return x509.IPAddress(ip_address(host))
-    except ValueError:
-        pass
-    try:
-        return x509.DNSName(split_address(f"{host}:1")[0])
+        name, _ = split_address(f"[{host}]:1" if ":" in host and not host.startswith("[") else f"{host}:1")
     except ValueError:
         raise UsageError(f"{host!r} is no host name and no IP address (write it without a port)") from None
+    name = name.partition("%")[0].removesuffix(".")
+    try:
+        return x509.IPAddress(ip_address(name))
+    except ValueError:
+        return x509.DNSName(name.lower())
+
+
+def _hosts_in(certificate: x509.Certificate) -> list[str]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return []
+    return [str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress)]
 
 
 # The command
@@ -156,22 +171,68 @@ def run(
     if what == CA:
         if len(names) > 1:
             raise UsageError(f"a CA is for one cluster, and not for {' and '.join(names)} (use --dir for another one)")
-        told, next_step = {CA: f"the CA of cluster {names[0]}"}, "bankd cert node ID ..., for all nodes"
-        issued = {CA: make_ca(names[0], now, days or CA_DAYS)}
+        if hosts:
+            tell("warning: --host is ignored: a CA has no hosts (give it for the certificate of a node or a gateway)\n")
+        ca = make_ca(names[0], now, days or CA_DAYS)
+        _write(directory, {CA: ca}, replace=replace)
+        _report(directory / CA, ca, f"the CA of cluster {names[0]}", "bankd cert node ID ..., for all nodes")
     else:
-        if CA in names:
-            raise FileUnusable(f"{directory / CA}.pem is the certificate of the CA (choose another name)")
-        ca, cluster = read_ca(directory)
-        holders = {name: CertificateName(cluster, Holder(what), name) for name in names}
-        issued = {n: make_certificate(ca, holder, now, days=days or DAYS, hosts=hosts) for n, holder in holders.items()}
-        told, next_step = {name: str(holder) for name, holder in holders.items()}, "name them in [tls], with ca.pem"
-    _write(directory, issued, replace=replace)
-    for file, one in issued.items():
-        until = one.certificate.not_valid_after_utc
-        print(
-            f"{directory / file}.pem and .key written: {told[file]}, valid until {until:%Y-%m-%d} (next: {next_step})"
-        )
+        _issue(Holder(what), names, directory, now, hosts=hosts, days=days or DAYS, replace=replace)
     return Exit.OK
+
+
+def _issue(
+    holder: Holder,
+    names: Sequence[str],
+    directory: Path,
+    now: datetime,
+    *,
+    hosts: Sequence[str],
+    days: int,
+    replace: bool,
+) -> None:
+    """Write the certificates of nodes or clients, and say what is less than the user may expect. Raises as `run`."""
+    if CA in names:
+        raise FileUnusable(f"{directory / CA}.pem is the certificate of the CA (choose another name)")
+    ca, cluster = read_ca(directory)
+    ca_until = ca.certificate.not_valid_after_utc
+    if ca_until <= now:
+        remedy = f"make a new CA: bankd cert ca {cluster} --dir new"
+        raise FileUnusable(f"{directory / CA}.pem expired on {ca_until:%Y-%m-%d}, and can sign nothing ({remedy})")
+    owners = {name: CertificateName(cluster, holder, name) for name in names}
+    before = {name: _former_hosts(directory / f"{name}.pem") if replace else [] for name in names}
+    issued = {name: make_certificate(ca, owners[name], now, days=days, hosts=hosts or before[name]) for name in names}
+    _write(directory, issued, replace=replace)
+    for name, one in issued.items():
+        _report(directory / name, one, str(owners[name]), "name them in [tls], with ca.pem")
+        kept = _hosts_in(one.certificate)
+        if lost := [host for host in before[name] if host not in kept]:
+            tell(f"warning: {directory / name}.pem is no longer for {', '.join(lost)} (--host replaces all hosts)\n")
+    if ca_until < now + timedelta(days=days):
+        tell(f"warning: the CA expires on {ca_until:%Y-%m-%d}, and its certificates with it (replace the CA before)\n")
+
+
+def _former_hosts(path: Path) -> list[str]:
+    """Return the hosts of a certificate that is to be replaced, if it exists. Warn if they cannot be kept."""
+    try:
+        hosts = _hosts_in(x509.load_pem_x509_certificate(path.read_bytes()))
+        return [str(_host_name(host).value) for host in hosts]
+    except FileNotFoundError:
+        return []
+    except OSError as error:
+        why = f"it cannot be read: {error.strerror}"
+    except ValueError:
+        why = "it holds no certificate"
+    except UsageError:  # Other CAs sign wildcards, too.
+        why = f"bankd cert does not sign all of {', '.join(hosts)}"
+    tell(f"warning: no host of {path} is kept: {why} (give each host with --host)\n")
+    return []
+
+
+def _report(stem: Path, issued: Issued, owner: str, next_step: str) -> None:
+    hosts, until = _hosts_in(issued.certificate), issued.certificate.not_valid_after_utc
+    reached = f", for {' and '.join(hosts)}" if hosts else ""
+    print(f"{stem}.pem and .key written: {owner}, valid until {until:%Y-%m-%d}{reached} (next: {next_step})")
 
 
 def read_ca(directory: Path) -> tuple[Issued, str]:

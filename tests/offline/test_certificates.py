@@ -94,6 +94,58 @@ def test_file_that_exists_is_kept_unless_it_is_to_be_replaced(certs, capsys):
     }
 
 
+def hosts_of(path):
+    return [str(host) for kind in (x509.DNSName, x509.IPAddress) for host in names_in(read(path), kind)]
+
+
+@pytest.mark.parametrize(
+    ("host", "names", "addresses"),
+    [
+        ("[::1]", [], ["::1"]),
+        ("[fe80::1%eth0]", [], ["fe80::1"]),
+        ("10.0.0.1", [], ["10.0.0.1"]),
+        ("Bank-0.bank.svc.", ["bank-0.bank.svc"], []),
+        ("bücher.example", ["xn--bcher-kva.example"], []),
+    ],
+)
+def test_host_is_written_as_clients_compare_it(certs, host, names, addresses):
+    assert main(["cert", "node", "n1", "--host", host]) == 0
+    made = read(certs / "n1.pem")
+    assert (names_in(made, x509.DNSName), [*map(str, names_in(made, x509.IPAddress))]) == (names, addresses)
+
+
+def test_renewal_keeps_the_hosts_of_each_certificate(certs, capsys):
+    main(["cert", "client", "a", "--host", "a.example", "--host", "::1"])
+    main(["cert", "client", "b", "--host", "10.0.0.2"])
+    capsys.readouterr()
+    assert main(["cert", "client", "a", "b", "c", "--replace"]) == 0
+    assert [hosts_of(certs / f"{name}.pem") for name in "abc"] == [["a.example", "::1"], ["10.0.0.2"], []]
+    said = capsys.readouterr()
+    assert (", for a.example and ::1 (next:" in said.out, said.err) == (True, "")
+
+
+def test_renewal_with_other_hosts_names_those_that_it_leaves_out(certs, capsys):
+    main(["cert", "node", "n1", "--host", "old.example", "--host", "10.0.0.1"])
+    assert main(["cert", "node", "n1", "--replace", "--host", "10.0.0.1", "--host", "new.example"]) == 0
+    assert hosts_of(certs / "n1.pem") == ["new.example", "10.0.0.1"]
+    assert capsys.readouterr().err == "warning: certs/n1.pem is no longer for old.example (--host replaces all hosts)\n"
+
+
+def test_renewal_of_a_damaged_certificate_says_that_its_hosts_are_lost(certs, capsys):
+    (certs / "n1.pem").write_text("cut off")
+    assert main(["cert", "node", "n1", "--replace"]) == 0
+    assert capsys.readouterr().err.startswith("warning: no host of certs/n1.pem is kept: it holds no certificate")
+
+
+@pytest.mark.parametrize(("days_ago", "code", "said"), [(5, 0, "the CA expires on"), (20, 2, "ca.pem expired on")])
+def test_ca_that_ends_before_a_new_certificate_is_named(certs, capsys, days_ago, code, said):
+    ca = make_ca("main", datetime.now(UTC) - timedelta(days=days_ago), days=10)
+    (certs / "ca.pem").write_bytes(ca.certificate_pem)
+    (certs / "ca.key").write_bytes(ca.key_pem)
+    assert main(["cert", "node", "n1"]) == code
+    assert said in capsys.readouterr().err
+
+
 REFUSED = [
     (["node", "n 1"], 'USAGE: "n 1" is not a name (1 to 64 letters, digits, ".", "_", "-", as in "n1")'),
     (["client", "ca"], "FILE_UNUSABLE: certs/ca.pem is the certificate of the CA (choose another name)"),
