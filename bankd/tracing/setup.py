@@ -13,9 +13,13 @@ EXPORTERS_VARIABLE: Final = "OTEL_TRACES_EXPORTER"
 
 def is_on() -> bool:
     api = sys.modules.get("opentelemetry.trace")  # without it the process has no provider
-    return api is not None and not isinstance(
-        api.get_tracer_provider(), (api.ProxyTracerProvider, api.NoOpTracerProvider)
-    )
+    if api is None:
+        return False
+    try:
+        provider = api.get_tracer_provider()
+    except Exception:  # OTEL_PYTHON_TRACER_PROVIDER names one that cannot be loaded.
+        return False
+    return not isinstance(provider, (api.ProxyTracerProvider, api.NoOpTracerProvider))
 
 
 def start_as_environment_says(service: str) -> str:
@@ -29,10 +33,10 @@ def start_as_environment_says(service: str) -> str:
         return ""
     try:
         from bankd.tracing.exporters import export_spans
-    except ImportError:
-        return f"{EXPORTERS_VARIABLE} is set, and OpenTelemetry is not installed (pip install 'bank-cluster[otel]')"
-    try:
+
         export_spans(service, names)
-    except (ImportError, ValueError) as error:
-        return f"{EXPORTERS_VARIABLE} is set, and cannot be followed: {error}"
+    except Exception as error:  # OpenTelemetry reads some variables when it is imported, and raises errors of any kind.
+        if isinstance(error, ImportError) and "bankd.tracing.exporters" not in sys.modules:
+            return f"{EXPORTERS_VARIABLE} is set, and OpenTelemetry is not installed (pip install 'bank-cluster[otel]')"
+        return f"{EXPORTERS_VARIABLE} is set, and cannot be followed: {str(error) or repr(error)}"
     return ""

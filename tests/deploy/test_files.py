@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -102,6 +103,13 @@ def test_image_runs_commands_that_exist():
     for words in (json.loads(healthcheck), json.loads(entrypoint) + json.loads(command)):
         done = subprocess.run([PROGRAMS / words[0], *words[1:]], capture_output=True, text=True, cwd="/")
         assert done.stderr.startswith("error: CONFIG_INVALID: bankd.toml"), "no file is there"
+
+
+def test_image_has_every_extra():
+    """It has no pip, with which an operator could add one."""
+    installed = re.search(r'"/src\[(.*)\]"', (DEPLOY.parent / "Dockerfile").read_text())[1]
+    project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]
+    assert set(installed.split(",")) == set(project["optional-dependencies"])
 
 
 def test_compose_starts_nodes_and_a_gateway_with_what_its_setup_has_written(tmp_path, monkeypatch):

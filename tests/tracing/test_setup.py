@@ -52,6 +52,28 @@ def test_program_without_the_extra_says_what_to_install():
     assert "pip install 'bank-cluster[otel]'" in said
 
 
+@pytest.mark.parametrize(
+    ("name", "value", "said"),
+    [
+        ("OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "-1", "cannot be followed: OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT must be"),
+        ("OTEL_PROPAGATORS", "tracecontext,b3", "propagators_ignored"),
+    ],
+)
+def test_variable_that_fails_an_import_of_opentelemetry_ends_no_program(monkeypatch, name, value, said):
+    monkeypatch.setenv("OTEL_TRACES_EXPORTER", "console")
+    monkeypatch.setenv(name, value)
+    assert said in run(
+        "import logging, sys; logging.basicConfig(stream=sys.stdout)\n"
+        "from bankd.tracing.setup import is_on, start_as_environment_says; print(start_as_environment_says('tests'))\n"
+        "if is_on(): from bankd.tracing.gateway import traced; traced({})"
+    )
+
+
+def test_tracing_is_off_while_the_environment_names_a_provider_that_is_not_installed(monkeypatch):
+    monkeypatch.setenv("OTEL_PYTHON_TRACER_PROVIDER", "of_another_program")
+    assert not is_on()
+
+
 def test_collector_that_does_not_answer_does_not_keep_a_program(monkeypatch):
     """The SDK waits for 30 seconds."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
