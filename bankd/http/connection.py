@@ -76,6 +76,8 @@ class HttpConnection:
         ]
         if isinstance(body, bytes):
             headers.append(("content-length", str(len(body))))
+        else:
+            headers.append(("x-accel-buffering", "no"))  # Otherwise nginx keeps the pieces until its buffer is full.
         head = h11.Response(status_code=status, reason=status.phrase, headers=headers)
         if isinstance(body, bytes):
             await self._write([head, h11.Data(b"" if is_head else body), h11.EndOfMessage()])

@@ -189,6 +189,11 @@ async def test_stream_goes_on_until_its_reader_leaves_and_there_are_not_too_many
         assert (await late.receive()).status_code == 200
 
 
+async def test_stream_asks_a_proxy_to_pass_each_piece_on_at_once(autojump_clock):
+    async with serving() as visitors:
+        assert (await visitors.connect().get("/live", method="HEAD")).headers["x-accel-buffering"] == "no"
+
+
 async def test_stream_ends_when_its_reader_loses_the_right_to_it(autojump_clock, monkeypatch):
     monkeypatch.setitem(roles.PAGES, "/live", roles.OPERATORS)
     async with serving() as visitors:
