@@ -1,5 +1,6 @@
 """The `bankd` script and `python -m bankd`: quiet on Ctrl-C from the first moment, before `cli` is imported."""
 
+import os
 import sys
 from typing import Final
 
@@ -8,6 +9,9 @@ INTERRUPTED: Final = 130  # as bankd.errors.Exit has it, which is not imported y
 
 def main() -> int:
     """Return the exit code."""
+    # When numpy is imported, its OpenBLAS starts a thread with buffers for each core. bankd does no linear algebra.
+    # This is the place because a program that imports our modules keeps its own setting.
+    os.environ["OPENBLAS_NUM_THREADS"] = "1"
     try:
         from bankd.commandline.output import prepare_streams
 

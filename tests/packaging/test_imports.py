@@ -32,3 +32,15 @@ def test_bankctl_verifies_backups_and_a_gateway_runs_without_numpy(module):
     """Nodes, which serve gRPC too, need it."""
     script = f"import sys; sys.modules['numpy'] = None; import {module}"
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+@pytest.mark.parametrize(
+    ("program", "threads"),
+    [("import bankd.node.serve", "7"), ("from bankd.__main__ import main; sys.argv[1:] = ['version']; main()", "1")],
+    ids=["a program that imports it", "bankd itself"],
+)
+def test_only_the_process_of_bankd_tells_numpy_to_start_no_threads(monkeypatch, program, threads):
+    monkeypatch.setenv("OPENBLAS_NUM_THREADS", "7")
+    script = f"import os, sys; {program}; print(os.environ['OPENBLAS_NUM_THREADS'])"
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert done.stdout.splitlines()[-1] == threads
