@@ -52,12 +52,15 @@ class Indexer:
     """The indexes of both kinds of rows. `store` keeps their segments, and `readers` has the history files.
 
     All work raises SnapshotDamaged and HistoryUnreadable for a history file that it needs, and DiskFailed.
+
+    `files_read` counts the history files whose ids `add` had to read, because no sound segment had them.
     """
 
     def __init__(self, store: HistoryStore, readers: Readers | None = None) -> None:
         self._store = store
         self._readers = readers or store
         self._indexes = {kind: IdIndex() for kind in RowKind}
+        self.files_read = 0
         self._is_adding = False
         self._long_merge: _LongMerge | None = None
         self._files_tidied = 0  # so many were listed at the last `tidy`
@@ -101,6 +104,7 @@ class Indexer:
             segment = yield from blocking(partial(self._open_stored, names_from(file, names), file, files))
             if segment is None:
                 segment = yield from self._make(file, end_row, _ADDING, collected.get(file))
+                self.files_read += file not in collected
             added.append(segment)
             number, end_row = segment.contents.files[-1].number + 1, segment.contents.end_row
             if not collected:

@@ -122,6 +122,18 @@ async def test_writes_are_refused_while_the_next_history_file_does_not_fit(clust
     await pay(client, 1, first=FILE_ROWS + 1)
 
 
+async def test_a_start_logs_that_it_has_made_a_missing_id_index_again(cluster, faults, client, caplog):
+    await open_two(client)
+    await pay(client, 30)
+    await wait_filed(cluster, 2 * FILE_ROWS)
+    await faults.kill(*cluster.node_ids)
+    for segment in files_of(cluster, N1, ".ids"):
+        cluster.hosts[N1].disk.unlink(segment)
+    await cluster.start()
+    [logged] = [message for message in caplog.messages if message.startswith("id_index")]
+    assert logged.startswith("id_index_damaged history_files=")
+
+
 async def test_restarted_nodes_know_what_is_in_files(cluster, faults, client):
     await open_two(client)
     await pay(client, 30)
