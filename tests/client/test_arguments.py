@@ -117,9 +117,9 @@ def test_batch_that_its_memos_make_larger_than_a_request_is_refused_and_nothing_
 @pytest.mark.parametrize(
     "beginning", [0, 1, datetime.min.replace(tzinfo=UTC), datetime(1970, 1, 1, 0, 0, 2, tzinfo=UTC)]
 )
-def test_time_before_every_transfer_is_not_taken_for_a_wrong_unit(server, beginning):
-    server.reads = CLUSTER_VERSION_NEWEST
-    with SyncBankClient(server.address) as bank:
-        bank.transfer("a", "rent", 1)
+def test_time_before_every_transfer_is_not_taken_for_a_wrong_unit(beginning):
+    with FakeServer() as server, SyncBankClient(server.address) as bank:
+        server.reads = CLUSTER_VERSION_NEWEST
+        bank.try_transfer("a", "b", 1)
         assert len(bank.list_transfers(since=beginning).transfers) == 1
         assert bank.list_transfers(until=beginning).transfers == ()
