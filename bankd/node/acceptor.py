@@ -16,6 +16,7 @@ from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal, TlsFail
 from bankd.node import audit
 from bankd.node.access import Access
 from bankd.node.audit import AuditTrail
+from bankd.node.buffers import share_bytes
 from bankd.node.connection import Connection
 from bankd.node.connections import UNANSWERED_PINGS_MAX, Connections, own_time, send_goaway
 from bankd.node.descriptors import ConnectionLimits
@@ -28,7 +29,7 @@ from bankd.node.handshake import receive_first_frames
 from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.node import Node
 from bankd.node.sender import FrameSender
-from bankd.node.supplies import clients_shortage
+from bankd.node.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Transport
 from bankd.status import SecurityStatus
@@ -87,7 +88,9 @@ class Acceptor:
         ping_interval_s: float,
     ) -> None:
         idle_checks_max = math.ceil(UNANSWERED_PINGS_MAX * ping_interval_s / CHECK_INTERVAL_S)
-        self.connections = Connections(limits, peer_idle_checks_max=idle_checks_max)
+        self.connections = Connections(
+            limits, peer_idle_checks_max=idle_checks_max, is_member=lambda peer: peer in node.book.addresses
+        )
         self._node = node
         self._gossiper = gossiper
         self._encryption = encryption
@@ -120,6 +123,7 @@ class Acceptor:
         have new addresses."""
         known, had_places = self._node.view.endpoints(), True
         async for _ in periodic(CHECK_INTERVAL_S):
+            self._fit_memory()
             self.connections.close_dead()
             self._node.rates.forget_idle(trio.current_time())
             shortage = clients_shortage(*self.connections.clients)
@@ -131,6 +135,9 @@ class Acceptor:
             if (endpoints := self._node.view.endpoints()) != known:
                 known = endpoints
                 self._send_new_addresses()
+
+    def _fit_memory(self) -> None:
+        self.connections.fit_memory(share_bytes(self._node.supplies.memory.min_bytes * MEMORY_LEFT_SHARE))
 
     def security_status(self) -> SecurityStatus:
         """What this node accepts now, and which connections are not encrypted."""
@@ -180,6 +187,7 @@ class Acceptor:
         decoder = FrameDecoder()
         connection: Connection | GossipReceiver | None = None
         host = peer_host(stream)
+        self._fit_memory()  # the first check may have come before the memory was known
         with self.connections.handshaking(HANDSHAKE_S, host) as place:
             accepted = await self._encryption.accept(stream, partial(self._do_in_turn, place, host))
             connection = await self._handshake(accepted, decoder)
@@ -208,7 +216,7 @@ class Acceptor:
             raise ProtocolError("frames after the Hello before it was answered")
         ours = self._node.view.hello()
         caller = self._caller_of(stream, theirs)
-        refusal = self._encryption.check_hello(stream, theirs) or self._check_hello(ours, theirs, caller)
+        refusal = self._encryption.check_hello(stream, theirs) or self._check_hello(stream, ours, theirs, caller)
         if refusal is not None:
             peer, reason, why = quoted(theirs.node_id), refusal.reason, quoted(refusal.message)
             self._warn("handshake_refused peer=%s host=%s reason=%s why=%s", peer, peer_host(stream), reason, why)
@@ -217,10 +225,12 @@ class Acceptor:
         decoder.frame_bytes_max = FRAME_BYTES_MAX
         return self._accept(stream, decoder, ours, theirs, caller)
 
-    def _check_hello(self, ours: Hello, theirs: Hello, caller: str) -> Refusal | None:
+    def _check_hello(self, stream: trio.abc.Stream, ours: Hello, theirs: Hello, caller: str) -> Refusal | None:
         if theirs.role is PeerRole.CLIENT:
             refusal = check_hello(ours, theirs) or self._access.check_hello(theirs)
-            if refusal is None and not self.connections.make_room_for_client(caller):
+            rights = self._access.rights_of(stream, theirs)
+            has_rights = rights is None or rights() is not None
+            if refusal is None and not self.connections.make_room_for_client(caller, has_rights=has_rights):
                 return TOO_MANY_CONNECTIONS
             return refusal
         if theirs.role is PeerRole.PEER:

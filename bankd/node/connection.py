@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 import trio
 
-from bankd.auth.roles import ADMINISTRATIVE, Rights, Role, check_call
+from bankd.auth.roles import ADMINISTRATIVE, UNAUTHENTICATED, Rights, Role, check_call
 from bankd.core.replica import refusals
 from bankd.core.replica.events import (
     DigestCall,
@@ -39,7 +39,7 @@ from bankd.node.node import SHUTTING_DOWN, Node
 from bankd.node.receiver import Reader
 from bankd.node.sender import FrameSender
 from bankd.types import NodeId
-from bankd.wire.frames import FLAG_HOPPED, ITEM, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
+from bankd.wire.frames import FLAG_HOPPED, FLAG_SKIPPED, ITEM, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import RAFT, WRITES, Method
 from bankd.wire.raft_codec import decode_message
@@ -64,6 +64,10 @@ TURN_REQUESTS_MAX: Final = 64  # then others have their turn; most calls take so
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # of calls from one node that wait for their turn
 
 STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/connection.py
+
+NO_ROOM_FOR_REQUEST: Final = attrs.evolve(
+    refusals.overloaded(), message="too many large requests are arriving at this node; nothing was written"
+)
 
 # Only the leader answers these, so other nodes forward them. Every node answers the rest.
 LEADER_ONLY: Final = WRITES | {Method.TRANSFER_LEADERSHIP, Method.CHANGE_MEMBERS, Method.UPGRADE_CLUSTER}
@@ -96,8 +100,16 @@ class Connection:
         self._received = node.receiver
         self._reader = Reader(node.receiver, sender, decoder, is_client=hello is None)
         self._requests: deque[Frame] = deque()  # that wait for their turn, with their traces
-        self._request_bytes = 0  # of them
+        self.request_bytes = 0  # of them
         self._nursery: trio.Nursery | None = None
+
+    @property
+    def is_client(self) -> bool:
+        return self.peer is None
+
+    @property
+    def has_rights(self) -> bool:
+        return self._rights is None or self._rights() is not None
 
     @property
     def is_busy(self) -> bool:
@@ -124,9 +136,9 @@ class Connection:
                 self._received.messages.append(Received(message))
             elif frame.kind is not REQUEST and (frame.kind is not FrameKind.TRACE or self._spans is None):
                 self._take_other(frame)
-            elif self._request_bytes <= FORWARDED_BYTES_MAX:
+            elif self.request_bytes <= FORWARDED_BYTES_MAX:
                 self._requests.append(frame)
-                self._request_bytes += len(frame.body)
+                self.request_bytes += len(frame.body)
             elif frame.kind is REQUEST:
                 self._refuse(frame, refusals.overloaded())
         self._received.unsent[self.sender] = None
@@ -150,7 +162,7 @@ class Connection:
             if self.peer is None and self.sender.congested and self._has_no_room:
                 break
             frame = self._requests.popleft()
-            self._request_bytes -= len(frame.body)
+            self.request_bytes -= len(frame.body)
             if frame.kind is REQUEST:
                 self._take_request(frame)
             elif self._spans is not None:
@@ -184,7 +196,11 @@ class Connection:
     def _take_request(self, frame: Frame, *, is_counted: bool = False) -> None:
         """`is_counted`: for the rate of its caller, already."""
         node = self._node
-        request = None if self._rights is None else self._authorize(frame, self._rights())
+        request: Request | Refusal | None
+        if frame.flags & FLAG_SKIPPED:
+            request = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
+        else:
+            request = None if self._rights is None else self._authorize(frame, self._rights())
         if self.peer is not None and self.peer not in node.book.addresses:
             # It has a node's certificate, and is no member: what it forwards was checked by no member.
             self._refuse(frame, refusals.not_leader(node.replica.raft.leader_id))

@@ -21,6 +21,9 @@ class GossipReceiver:
     """An accepted connection. `take` is handed each message."""
 
     role = PeerRole.MESH
+    is_client = False
+    has_rights = True
+    request_bytes = 0
 
     def __init__(
         self,

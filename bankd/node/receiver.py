@@ -20,7 +20,7 @@ from bankd.errors import ProtocolError, TlsFailed
 from bankd.node.fair_queue import FairQueue, Work
 from bankd.node.sender import FrameSender
 from bankd.node.transport import Poller
-from bankd.wire.frames import Frame, FrameDecoder
+from bankd.wire.frames import HEADER_BYTES, Frame, FrameDecoder
 
 CLIENT_BYTES: Final = 16 * 1024  # of one read: small calls for one turn
 NODE_BYTES: Final = 64 * 1024
@@ -156,6 +156,8 @@ class Reader:
         received = data if sender.tls is None else sender.tls.receive(data)
         if received:
             self._take(decoder.feed(received))
+            if decoder.missing_bytes != HEADER_BYTES or size > self._bytes_min:  # in a frame, or after a large one
+                sender.on_growth()
         if not data or (sender.tls is not None and sender.tls.ended):
             self.ended = True
             sender.close()

@@ -4,17 +4,19 @@ Any task may `push`, and never waits. Frames gather until a flush, and leave in 
 flush writes straight to the socket when the kernel has room, which is nearly always: the task
 after it, and a turn of the scheduler, are needed only for what did not fit.
 
-What the other side does not take piles up here, and is bounded three times (tests/FAULTS.md, N07):
+What the other side does not take piles up here, and is bounded four times (tests/FAULTS.md, N07):
 - the connection's reader takes no more requests while it is `congested`: by what waits to be
   sent, and by the answers that are expected for earlier requests;
 - a connection that takes nothing for several seconds is closed by `Connections.close_dead`;
-- beyond `bytes_max` it is closed immediately.
+- beyond `bytes_max` it is closed immediately;
+- beyond UNCOUNTED_BYTES it counts for the limit of all connections together (buffers.py).
 
 On an encrypted connection frames are encrypted when they leave, in the order in which they leave.
 
 Invariant: bytes reach the stream in the order of the pushes: nothing is written past a send in progress.
 """
 
+from collections.abc import Callable
 from typing import Final
 
 import trio
@@ -26,6 +28,7 @@ from bankd.wire.frames import FrameKind, encode_frame
 CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
 # Of one send by the task. A connection that takes that much between two checks is not stalled.
 PIECE_BYTES: Final = 64 * 1024
+UNCOUNTED_BYTES: Final = 16 * 1024  # so most pushes cost no counting
 _WOKEN: Final = trio.lowlevel.Abort.SUCCEEDED
 
 
@@ -68,6 +71,10 @@ class AutoResetEvent:
         self._set = False
 
 
+def no_limit() -> None:
+    """The `on_growth` of a connection whose buffers are not counted."""
+
+
 class FrameSender:
     def __init__(self, stream: Transport | TlsStream, *, bytes_max: int, caller: str = "") -> None:
         """`caller` is who gets the answers (caller_limits.py)."""
@@ -80,7 +87,10 @@ class FrameSender:
         self.writes_stall = False  # no write was answered for STALL_S (connection.py), and none since
         self.tls = stream.session if isinstance(stream, TlsStream) else None
         self.transport = stream.transport if isinstance(stream, TlsStream) else stream
+        self.on_growth: Callable[[], None] = no_limit  # a buffer of the connection has grown, and is not small
         self._bytes_max = bytes_max
+        self._uncounted_bytes = min(bytes_max, UNCOUNTED_BYTES)
+        self._sent_bytes = 0  # of the chunk that the task is sending, and so still keeps
         self._frames: list[bytes] = []
         self._left_over = b""  # of a flush, ready for the stream: it leaves before the frames
         self._bytes = 0
@@ -96,6 +106,11 @@ class FrameSender:
     def pending_bytes(self) -> int:
         """Queued and not yet taken by the kernel."""
         return self._bytes
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory that its frames take."""
+        return self._bytes + self._sent_bytes
 
     @property
     def busy(self) -> bool:
@@ -130,7 +145,7 @@ class FrameSender:
             return False
         self._frames.append(frame)
         self._bytes += len(frame)
-        return self._bytes <= self._bytes_max or self._relieve()
+        return self._bytes <= self._uncounted_bytes or self._relieve()
 
     def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
         """Queue the answer to a call."""
@@ -189,6 +204,7 @@ class FrameSender:
                 while self._left_over or self._frames:
                     chunk, self._left_over = self._left_over or self._take(), b""
                     await self._send(memoryview(chunk))
+                    del chunk  # otherwise it stays in memory until the next one
                 if self._finishing:
                     return
                 await self._wake.wait()
@@ -202,9 +218,10 @@ class FrameSender:
             piece = chunk[start : start + PIECE_BYTES]
             await self.transport.send_all(piece)
             self._bytes -= len(piece)
+            self._sent_bytes += len(piece)
             self._taken = True
             self._signal_uncongested()
-        self._sending = False
+        self._sending, self._sent_bytes = False, 0
 
     def _take(self) -> bytes:
         """All frames, as the stream gets them."""
@@ -216,10 +233,13 @@ class FrameSender:
         return encrypted
 
     def _relieve(self) -> bool:
-        """Flush, and close the connection if it is still beyond its limit."""
-        self.flush()
+        """Close the connection if it is beyond its limit even after a flush. Otherwise report that it has grown."""
+        if self._bytes > self._bytes_max:
+            self.flush()
         if self._bytes > self._bytes_max:
             self.close()
+        else:
+            self.on_growth()
         return not self.closed
 
     def _signal_uncongested(self) -> None:

@@ -9,6 +9,8 @@ Rules
 - A connection may end without a close_notify alert, as after a crash. This is no error, because frames have a length.
 - Keys last for 2**38 bytes (RFC 8446, 5.5), and Python cannot update them. So the owner replaces the connection as soon as it
   `needs_new_keys`, and closes it when it is `worn_out`.
+- A `MemoryBIO` never gives memory back. So data passes through it in pieces, and a session keeps little memory after
+  a large message.
 """
 
 from collections.abc import Callable
@@ -20,6 +22,9 @@ from bankd.tls.failures import describe_failure
 from bankd.tls.names import CertificateName, Holder, name_in_certificate
 
 RECORD_BYTES_MAX: Final = 16 * 1024  # RFC 8446, 5.1: what one read returns at most
+PIECE_BYTES: Final = RECORD_BYTES_MAX + 261  # a whole record, encrypted (5.2)
+# The memory that the other side can make a session take. A handshake takes most: OpenSSL accepts a ClientHello of 128 KiB.
+SESSION_BYTES_MAX: Final = 256 * 1024
 HEAD_BYTES: Final = 3  # of a connection: enough to tell TLS from plain text
 
 NEW_KEYS_BYTES: Final = 2**36
@@ -83,6 +88,9 @@ class TlsSession:
         """Encrypt `data`, and return all output for the socket. Never fails: if the session is broken, the data is dropped."""
         if not self.established:
             self._waiting.append(data)
+        elif len(data) > RECORD_BYTES_MAX:
+            starts = range(0, len(data), RECORD_BYTES_MAX)
+            return b"".join([self.send(data[start : start + RECORD_BYTES_MAX]) for start in starts])
         elif data:
             self._write(data)
         output = self._outgoing.read()
@@ -95,6 +103,9 @@ class TlsSession:
         Raises:
           TlsFailed: send the remaining output, which is an alert, and close the connection.
         """
+        if len(data) > PIECE_BYTES:
+            starts = range(0, len(data), PIECE_BYTES)
+            return b"".join([self.receive(data[start : start + PIECE_BYTES]) for start in starts if not self.ended])
         self._incoming.write(data)
         self.carried_bytes += len(data)
         try:

@@ -32,8 +32,10 @@ FRAME_BYTES_MAX: Final = 4 * 1024 * 1024
 # a newer client put in. BATCH_TRANSFERS_MAX rows of the longest ids take 3.2 MiB; with the longest memos fewer rows fit.
 REQUEST_BYTES_MAX: Final = 3584 * 1024
 HELLO_BYTES_MAX: Final = 4096  # the longest frame before a valid Hello
+SMALL_FRAME_BYTES_MAX: Final = 16 * 1024  # a node always has room for such a frame, also from a caller without rights
 
 FLAG_HOPPED: Final = 1  # forwarded once by a node: never forwarded again
+FLAG_SKIPPED: Final = 0x100  # beyond the byte on the wire: the decoder has dropped the body of this request
 
 _PREFIX: Final = Struct("<II")  # length, crc
 _COVERED: Final = Struct("<BBHIQ")  # what the CRC covers of the header
@@ -115,10 +117,28 @@ class FrameDecoder:
         self._pending = bytearray()  # the beginning of one frame
         self.missing_bytes = HEADER_BYTES  # with fewer than these, `feed` returns nothing, and takes no time
         self._fault: str | None = None
+        self._skipped_crc: int | None = None  # of the frame so far, while its body is dropped
 
     @property
     def pending_bytes(self) -> int:
         return len(self._pending)
+
+    @property
+    def holds_large_frame(self) -> bool:
+        """Whether it keeps the beginning of a frame that has more than SMALL_FRAME_BYTES_MAX bytes."""
+        return len(self._pending) + self.missing_bytes > SMALL_FRAME_BYTES_MAX and self._skipped_crc is None
+
+    def skip_request(self) -> bool:
+        """Drop the body of the large request that is arriving. Return False, and drop nothing, if there is none.
+
+        `feed` returns the request when all of it has passed: with FLAG_SKIPPED, and without a body. Its checksum is
+        checked as always, so a refusal never goes to a call id that was damaged on the way.
+        """
+        if not self.holds_large_frame or self._pending[_CRC_END] != REQUEST:
+            return False
+        self._skipped_crc = crc32c(bytes(self._pending[_CRC_END:]))
+        self._pending = self._pending[:HEADER_BYTES]
+        return True
 
     def feed(self, data: bytes) -> list[Frame]:
         """Take in one receive and return every frame that is now whole, in order.
@@ -131,6 +151,8 @@ class FrameDecoder:
             raise ProtocolError(self._fault)
         pending = self._pending
         if pending:
+            if self._skipped_crc is not None:
+                return self._skip(data, self._skipped_crc)
             # Gathered in a bytearray and looked at only when enough is there: a frame that trickles in
             # byte by byte costs its size once, not its size squared.
             pending += data
@@ -147,6 +169,20 @@ class FrameDecoder:
         if rest < len(data):
             pending += data[rest:]
         return frames
+
+    def _skip(self, data: bytes, crc_before: int) -> list[Frame]:
+        dropped, rest = data[: self.missing_bytes], data[self.missing_bytes :]
+        self._skipped_crc = crc32c(dropped, crc_before)
+        self.missing_bytes -= len(dropped)
+        if self.missing_bytes:
+            return []
+        _, crc, _, flags, method, deadline_ms, call_id = _HEADER.unpack(self._pending)
+        if crc != self._skipped_crc:
+            self._fault = "a frame fails its checksum"
+            raise ProtocolError(self._fault)
+        self._pending.clear()
+        self._skipped_crc = None
+        return [Frame(REQUEST, flags | FLAG_SKIPPED, method, deadline_ms, call_id, b""), *self.feed(rest)]
 
     def _cut(self, data: bytes) -> tuple[list[Frame], int]:
         """The whole frames at the front of `data`, and where what is after them begins."""

@@ -8,16 +8,16 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from bankd.node.connections import CLIENT_IDLE_CHECKS_MAX, STALLED_CHECKS_MAX, Connections, own_time
+from bankd.node.connections import BUFFERS_SHARES, CLIENT_IDLE_CHECKS_MAX, STALLED_CHECKS_MAX, Connections, own_time
 from bankd.node.descriptors import ConnectionLimits
-from bankd.node.sender import FrameSender
+from bankd.node.sender import UNCOUNTED_BYTES, FrameSender
 from bankd.types import NodeId
-from bankd.wire.frames import FrameDecoder, FrameKind, encode_frame
+from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import PeerRole
 from bankd.wire.methods import Method
 from tests.in_process.network import WINDOW_BYTES, make_pair
 
-BYTES_MAX = 1000
+UNIT = UNCOUNTED_BYTES  # smaller buffers are not counted
 IDLE_CHECKS_MAX = 3
 MESH_MAX = 2
 
@@ -29,7 +29,13 @@ class FakeConnection:
     in_mesh: bool = False
     heard: bool = True
     idle_checks: int = 0
-    decoder: FrameDecoder = attrs.field(factory=FrameDecoder)
+    decoder: FrameDecoder = attrs.field(factory=lambda: FrameDecoder(FRAME_BYTES_MAX))
+    has_rights: bool = True
+    request_bytes: int = 0
+
+    @property
+    def is_client(self):
+        return self.peer is None
 
     @property
     def is_busy(self):
@@ -48,7 +54,7 @@ async def never():
 async def connections_of(*peers, in_mesh=False):
     """Every peer takes what is sent, until the test has it `owe`."""
     connections = Connections(
-        ConnectionLimits(8, 8, mesh=MESH_MAX), peer_idle_checks_max=IDLE_CHECKS_MAX, buffers_bytes_max=BYTES_MAX
+        ConnectionLimits(8, 8, mesh=MESH_MAX), peer_idle_checks_max=IDLE_CHECKS_MAX, is_member="n2".__eq__
     )
     fakes = [FakeConnection(FrameSender(make_pair()[0], bytes_max=10**6), peer, in_mesh) for peer in peers]
     async with trio.open_nursery() as nursery:
@@ -174,22 +180,73 @@ async def test_silent_peer_is_closed_and_a_silent_client_is_not():  # N06
         assert closed(fakes) == [False, True, False]
 
 
-async def test_connections_with_the_fullest_outboxes_close_until_the_sum_is_within_its_limit():  # N07
+def begin_frame(fake, size, kind=FrameKind.REQUEST):
+    """Let all but the last byte of a frame arrive."""
+    fake.decoder.feed(encode_frame(kind, 1, 1, bytes(size))[:-1])
+    fake.sender.on_growth()
+
+
+async def test_connection_with_the_fullest_outbox_closes_as_soon_as_the_sum_passes_its_limit():  # N07
     async with connections_of(None, None, None, None) as (connections, fakes):
-        for fake, size in zip(fakes, [200, 700, 100, 600], strict=True):
-            await owe(fake, size)
-        connections.close_dead()
-        assert closed(fakes) == [False, True, False, False], "900 bytes are left"
-        await owe(fakes[0], 200)
-        connections.close_dead()
-        assert closed(fakes) == [False, True, False, True]
+        connections.fit_memory(20 * UNIT // BUFFERS_SHARES)
+        for fake, units in zip(fakes, [4, 12, 2], strict=False):
+            await owe(fake, units * UNIT)
+        assert closed(fakes) == [False] * 4
+        await owe(fakes[3], 10 * UNIT)
+        assert closed(fakes) == [False, True, False, False]
+
+
+async def test_answers_that_the_kernel_takes_cost_no_connection():
+    async with connections_of(None, None) as (connections, fakes):
+        connections.fit_memory(3 * UNIT // BUFFERS_SHARES)
+        for fake in fakes:
+            fake.sender.push(bytes(2 * UNIT))
+        assert closed(fakes) == [False, False]
 
 
 async def test_unfinished_frames_count_like_unread_answers():  # N08
-    async with connections_of(None, None) as (connections, fakes):
-        fakes[0].decoder.feed(encode_frame(FrameKind.REQUEST, 1, 1, bytes(BYTES_MAX))[:-1])
+    """A client loses only its request. A member loses nothing, and a node that only says it is one its connection."""
+    async with connections_of(None, "n2", "n9") as (connections, fakes):
+        connections.fit_memory(10 * UNIT // BUFFERS_SHARES)
+        for fake in fakes:
+            begin_frame(fake, 11 * UNIT)
+        assert closed(fakes) == [False, False, True]
+        assert [fake.decoder.holds_large_frame for fake in fakes[:2]] == [False, True]
+
+
+@pytest.mark.parametrize(("silent", "dropped"), [(None, 1), (2, 2)])
+async def test_room_is_taken_from_a_silent_connection_or_else_from_the_caller_that_holds_most(silent, dropped):
+    async with connections_of() as (connections, _):
+        connections.fit_memory(20 * UNIT // BUFFERS_SHARES)
+        clients = full_of(connections, "a", "a", "b")
+        for number, units in enumerate([6, 7, 8]):
+            clients[number].idle_checks = int(number == silent)
+            begin_frame(clients[number], units * UNIT)
+        assert [number for number, one in enumerate(clients) if not one.decoder.holds_large_frame] == [dropped]
+
+
+async def test_client_without_rights_is_closed_for_unread_answers_and_for_a_large_frame_that_is_no_request():
+    async with connections_of(None, None, None) as (_, fakes):
+        for fake in fakes:
+            fake.has_rights = False
+        await owe(fakes[0], UNIT)
+        await owe(fakes[1], UNIT + 1)
+        begin_frame(fakes[2], 2 * UNIT, FrameKind.PING)
+        assert closed(fakes) == [False, True, True]
+
+
+async def test_clients_without_rights_give_way_first_and_replace_no_busy_client():  # N09
+    async with connections_of() as (connections, _):
+        clients = full_of(connections, *["a!", "a!", "a!", "a!", "a!", "x!", "y!", "y!"])
+        for stranger in clients[5:]:
+            stranger.has_rights = False
         connections.close_dead()
-        assert closed(fakes) == [True, False]
+        for replaced in (6, 5, 7):
+            assert not clients[replaced].sender.closed
+            assert connections.make_room_for_client("a")
+            assert clients[replaced].sender.closed
+            full_of(connections, "a!")
+        assert not connections.make_room_for_client("z", has_rights=False)
 
 
 async def test_gossip_connection_beyond_the_limit_replaces_the_one_idle_the_longest():

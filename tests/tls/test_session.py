@@ -181,3 +181,23 @@ def test_sending_on_a_broken_session_does_nothing(certificates):
 def test_three_bytes_tell_tls_from_plain_text(certificates):
     assert is_tls(TlsSession(certificates.credentials(node("n1")).dialing, dials=True).send()[:3])
     assert not any(is_tls(size.to_bytes(4, "little")[:3]) for size in range(HELLO_BYTES_MAX + 1))
+
+
+def test_large_message_passes_the_buffers_that_never_shrink_in_pieces(certificates, monkeypatch):
+    fullest = []
+
+    def noting(method):
+        def note(session, *arguments):
+            fullest.append(session._incoming.pending)
+            result = method(session, *arguments)
+            fullest.append(session._outgoing.pending)
+            return result
+
+        return note
+
+    credentials, message = certificates.credentials(node("n1")), bytes(range(256)) * 4000
+    pair = Pair(credentials.dialing, credentials.accepting).run()
+    for name in ("_read", "_write"):
+        monkeypatch.setattr(TlsSession, name, noting(getattr(TlsSession, name)))
+    assert pair.acceptor.receive(pair.dialer.send(message)) == message
+    assert RECORD_BYTES_MAX < max(fullest) < 2 * RECORD_BYTES_MAX

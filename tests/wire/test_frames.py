@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from bankd.errors import ProtocolError
 from bankd.wire.frames import (
     FLAG_HOPPED,
+    FLAG_SKIPPED,
     FRAME_BYTES_MAX,
     HEADER_BYTES,
     HELLO_BYTES_MAX,
@@ -85,3 +86,24 @@ def test_bound_raised_after_the_handshake_lets_larger_frames_in():
     decoder.feed(encoded(SAMPLE))
     decoder.frame_bytes_max = FRAME_BYTES_MAX
     assert decoder.feed(encoded(large)) == [large]
+
+
+@pytest.mark.parametrize("cut", [HEADER_BYTES, 10_000, 20_000])
+def test_skipped_request_comes_without_its_body_and_the_next_frame_whole(cut):
+    stream = encode_frame(FrameKind.REQUEST, 5, 7, bytes(20_000)) + encode_frame(FrameKind.PING, 0, 8, b"next")
+    decoder = FrameDecoder(FRAME_BYTES_MAX)
+    decoder.feed(stream[:cut])
+    assert decoder.skip_request()
+    assert (decoder.feed(stream[cut:20_010]), decoder.pending_bytes) == ([], HEADER_BYTES)
+    frames = decoder.feed(stream[20_010:])
+    assert [(one.flags, one.call_id, one.body) for one in frames] == [(FLAG_SKIPPED, 7, b""), (0, 8, b"next")]
+
+
+def test_skipped_request_with_a_damaged_call_id_breaks_the_stream():
+    stream = bytearray(encode_frame(FrameKind.REQUEST, 5, 7, bytes(20_000)))
+    stream[HEADER_BYTES - 8] ^= 1
+    decoder = FrameDecoder(FRAME_BYTES_MAX)
+    decoder.feed(bytes(stream[:100]))
+    assert decoder.skip_request()
+    with pytest.raises(ProtocolError, match="checksum"):
+        decoder.feed(bytes(stream[100:]))
