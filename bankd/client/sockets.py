@@ -6,13 +6,13 @@ several addresses. An address that does not answer is given up with its connecti
 The caller holds `lock`: one thread at a time.
 """
 
+import threading  # Its names are looked up late, because eventlet may replace them after this import.
 import time
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from os import strerror, urandom
 from socket import IPPROTO_TCP, SHUT_RDWR, SO_ERROR, SOCK_STREAM, SOL_SOCKET, TCP_NODELAY, socket
-from threading import TIMEOUT_MAX, RLock
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -56,9 +56,9 @@ class Sockets:
 
     def __init__(self, options: ClientOptions) -> None:
         self.core = ClientCore(options, random_bytes=urandom)
-        self.lock = RLock()  # an iterator that gives run_many its batches may make calls
+        self.lock = threading.RLock()  # an iterator that gives run_many its batches may make calls
         # A lock of its own: making an id must not wait for another thread's call. A signal handler that pays may interrupt its holder.
-        self.ids_lock = RLock()
+        self.ids_lock = threading.RLock()
         self._options = options
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # of the connected ones
@@ -75,7 +75,7 @@ class Sockets:
         """Wait until no other thread is in a call; `lock` must be released then. Raises DeadlineExceeded."""
         if self.lock.acquire(blocking=False):  # mostly
             return
-        if not self.lock.acquire(timeout=max(min(timeout_s, TIMEOUT_MAX), 0.0)):
+        if not self.lock.acquire(timeout=max(min(timeout_s, threading.TIMEOUT_MAX), 0.0)):
             raise lock_timeout()
 
     def close(self) -> None:

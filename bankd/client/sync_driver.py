@@ -5,11 +5,11 @@ Nothing happens between calls: an idle client costs nothing, and learns at its n
 The methods that a call waits in are coroutines, as those of the async driver, but they wait for sockets themselves (bank_operations.py).
 """
 
+import threading  # Its names are looked up late, because gevent may replace them after this import.
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from itertools import chain, repeat
 from os import urandom
-from threading import Thread
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -165,7 +165,7 @@ def in_threads(function: Callable[[S], T], items: Sequence[S]) -> list[T]:
     def call(number: int) -> None:
         results[number] = function(items[number])
 
-    threads = [Thread(target=call, args=(number,), daemon=True) for number in range(len(items))]
+    threads = [threading.Thread(target=call, args=(number,), daemon=True) for number in range(len(items))]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -5,12 +5,14 @@ import os
 import resource
 import select
 import selectors
+import threading
 from types import SimpleNamespace
 
 import pytest
 
 from bankd import os_files
 from bankd.client import SyncBankClient
+from bankd.client.sync_driver import in_threads
 from bankd.node.descriptors import raise_open_files_max
 from bankd.selector import READ, WRITE, PortableSelector
 from tests.client.fake_server import FakeServer
@@ -57,3 +59,13 @@ def test_limit_of_open_files_rises_where_the_system_allows_less_than_it_reports(
     monkeypatch.setattr(resource, "getrlimit", lambda _kind: (256, resource.RLIM_INFINITY))
     monkeypatch.setattr(resource, "setrlimit", setrlimit)
     assert raise_open_files_max() == 10_240
+
+
+def test_client_takes_the_locks_and_threads_that_were_patched_in_after_its_import(monkeypatch):
+    made = []
+    for name in ("RLock", "Thread"):
+        real = getattr(threading, name)
+        monkeypatch.setattr(threading, name, lambda name=name, real=real, **given: made.append(name) or real(**given))
+    SyncBankClient().close()
+    assert in_threads(abs, [-1]) == [1]
+    assert set(made) == {"RLock", "Thread"}
