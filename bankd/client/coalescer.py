@@ -5,7 +5,7 @@ one request: the busier the callers, the larger the batches, with no timer and n
 one layer up).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row. So
-after a refusal that ends a request, each of its rows is sent again by itself (`split`).
+after a refusal that the rows might not get alone, they are sent again apart (`rows_after`, `split`).
 """
 
 from collections.abc import Sequence
@@ -18,6 +18,7 @@ from bankd.client.transfers import TransferRow, batch_of, lone_call
 from bankd.core.ledger.validation import validate_transfers
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX
+from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
@@ -53,16 +54,19 @@ class Coalescer:
             batch = batch_of(rows)
         return self._request(batch.call(), rows), refused
 
-    def split(self, refused: Request) -> list[Request]:
-        """Return a request of its own for each row whose caller still waits, in order.
+    def split(self, refused: Request, rows_max: int) -> list[Request]:
+        """Return requests of at most `rows_max` rows for the callers that still wait, in order.
 
         The refused try does not count, since a lone caller would not have made it. Earlier tries do: if one may have
         taken effect, that holds for each row.
         """
         rows = [row for row in cast("Sequence[TransferRow]", refused.pendings) if not row.done]
-        requests = [self._request(lone_call(row) or batch_of([row]).call(), [row]) for row in rows]
+        parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
+        requests = [self._request(batch_of(part).call(), part) for part in parts]
         for request in requests:
             request.tries, request.in_doubt = refused.tries - 1, refused.in_doubt
+            if refused.refusal is not None and refused.refusal.retryable:
+                request.refusal = refused.refusal  # it waits, so callers whose time ends meanwhile must be left out
         return requests
 
     def _request(self, call: Call[list[Transfer]], rows: Sequence[TransferRow]) -> Request:
@@ -88,6 +92,18 @@ class Coalescer:
         """A request was answered or given up."""
         assert self._under_way > 0, "a request ended that was not in progress"
         self._under_way -= 1
+
+
+def rows_after(refusal: Refusal, request: Request) -> int | None:
+    """Return how many rows may travel together after a refusal, or None if each would have got it alone, too."""
+    rows = len(request.pendings)
+    if rows == 1 or refusal.reason == "OUTCOME_UNKNOWN":
+        return None
+    if not refusal.retryable:
+        return 1
+    # A node may have room for small requests only. More requests than needed would add to its load.
+    is_too_large = refusal.reason == "OVERLOADED" and HEADER_BYTES + len(request.call.body) > SMALL_FRAME_BYTES_MAX
+    return (rows + 1) // 2 if is_too_large else None
 
 
 def _without_finished(rows: Sequence[TransferRow]) -> tuple[Sequence[TransferRow], Call[list[Transfer]]]:

@@ -13,7 +13,7 @@ The way of a call
 2. It is sent with its own number. The answer with that number ends it.
 3. After a refusal or a lost connection it goes back to the queue, and is sent again with the same ids: immediately to the
    node that the refusal names as leader, and after the first lost connection, else after a backoff. Callers that have
-   stopped waiting are left out. If a shared request is refused and a retry cannot help, each transfer is sent alone.
+   stopped waiting are left out. A shared request is split if its transfers might not be refused alone (coalescer.py).
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
 Invariant: a request in progress is in exactly one place: the queue, or the calls of one connection.
@@ -36,7 +36,7 @@ from bankd.client.call_errors import (
     too_old,
     unreachable,
 )
-from bankd.client.coalescer import Coalescer
+from bankd.client.coalescer import Coalescer, rows_after
 from bankd.client.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.connector import Action, Connector
 from bankd.client.options import ClientOptions
@@ -393,18 +393,18 @@ class ClientCore:
         request.refusal = refusal
         unknown = refusal.reason == "OUTCOME_UNKNOWN"
         request.in_doubt = request.in_doubt or (unknown and request.call.write)
-        if (refusal.retryable or unknown) and self._may_retry(request):
+        if (rows_max := rows_after(refusal, request)) is not None:
+            self._remove(connection, call_id, request)
+            for part in self._coalescer.split(request, rows_max):
+                self._enqueue(part, now, delay_s=refusal.retry_after_ms / 1000)
+            self._ensure_connection(now)
+        elif (refusal.retryable or unknown) and self._may_retry(request):
             del connection.calls[call_id]
             moved = self._connector.redirect(connection, refusal, request.tries, now)
             wait_s = self._backoff.delay_s(request.tries, at_least_s=refusal.retry_after_ms / 1000)
             self._enqueue(request, now, delay_s=0.0 if moved else wait_s)
             self._ensure_connection(now)
             self._connector.close_if_drained(connection)
-        elif len(request.pendings) > 1 and not (refusal.retryable or unknown):
-            self._remove(connection, call_id, request)
-            for alone in self._coalescer.split(request):
-                self._enqueue(alone, now, delay_s=0.0)
-            self._ensure_connection(now)
         else:
             self._fail(request, final_error(refusal))
             self._remove(connection, call_id, request)

@@ -6,6 +6,7 @@ import pytest
 from bankd.auth.roles import PERMISSION_DENIED
 from bankd.client.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
 from bankd.client.retry import RetryPolicy
+from bankd.core.replica.refusals import overloaded
 from bankd.errors import (
     Code,
     IdConflict,
@@ -15,12 +16,13 @@ from bankd.errors import (
     LimitExceeded,
     NotAllowed,
     OutcomeUnknown,
+    Overloaded,
     Refusal,
     Unavailable,
 )
 from bankd.pb import ledger_pb2
 from bankd.types import ROW_ID_CONFLICT, TransferStatus
-from bankd.wire.frames import FrameKind
+from bankd.wire.frames import SMALL_FRAME_BYTES_MAX, FrameKind
 from bankd.wire.hello import Feature
 from tests.client.table import NO_LEADER, Table, tx_ids
 
@@ -232,6 +234,44 @@ def test_refusal_that_one_row_causes_reaches_only_its_caller(refusal, tries_max)
         assert len(table.sent(connection)) == 1
     table.transfer()
     assert table.sent(connection) == []
+
+
+def test_rows_reach_a_node_that_has_room_for_small_requests_only():
+    table = Table.of()
+    connection = ready(table)
+    rows = [table.transfer("a" * 128, "b" * 128) for _ in range(200)]
+    sizes = []
+    while not all(row.done for row in rows):
+        for frame in table.sent(connection):
+            sizes.append(len(tx_ids(frame)))
+            if len(frame.body) > SMALL_FRAME_BYTES_MAX:
+                table.refuse(connection, frame, overloaded())
+            else:
+                table.answer(connection, frame)
+        table.advance(0.1)
+    assert sizes == [200, 100, 100, 50, 50, 50, 50]
+    assert all(row.take().ok for row in rows)
+
+
+def test_row_that_ends_while_its_half_waits_is_not_sent():  # K11
+    table = Table.of()
+    connection = ready(table)
+    hasty = table.transfer(timeout_s=0.01)
+    others = [table.transfer("a" * 128, "b" * 128).idempotency_key for _ in range(99)]
+    table.refuse(connection, table.sent(connection)[0], overloaded())
+    table.advance(0.1)
+    assert isinstance(hasty.error, Overloaded), "it certainly had no effect"
+    assert [tx_id for frame in table.sent(connection) for tx_id in tx_ids(frame)] == others
+
+
+def test_small_request_stays_whole_if_the_node_is_overloaded():
+    table = Table.of()
+    connection = ready(table)
+    for tx_id in "ab":
+        table.transfer(tx_id=tx_id)
+    table.refuse(connection, table.sent(connection)[0], overloaded())
+    table.advance(0.1)
+    assert list(map(tx_ids, table.sent(connection))) == [["a", "b"]]
 
 
 def test_rows_that_are_sent_alone_stay_in_doubt_after_a_lost_answer():  # K11
