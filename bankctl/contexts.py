@@ -14,6 +14,7 @@ import attrs
 from attrs.validators import deep_iterable, instance_of
 
 from bankctl.errors import usage
+from bankd.errors import FileUnusable
 
 FILE: Final = Path("bankctl", "contexts.json")
 DEFAULT: Final = "default"  # always there: flags, variables and their defaults alone
@@ -102,25 +103,22 @@ def load(environ: Mapping[str, str]) -> Contexts:
 
 def save(contexts: Contexts, environ: Mapping[str, str]) -> Path:
     """Replace the file as a whole, and return its path. Raises CommandFailed (usage): it cannot be written."""
-    import json  # as tempfile, a part of a start that other commands do without
-    from tempfile import NamedTemporaryFile
+    import json  # Other commands start faster without these.
+
+    from bankd.temporary import replace_files
 
     path = _path(environ)
     if path is None:
         raise usage("contexts cannot be saved: neither XDG_CONFIG_HOME nor HOME is set", "set HOME")
     targets = {name: {k: v for k, v in attrs.asdict(target).items() if v} for name, target in contexts.targets.items()}
-    new = ""
+    content = json.dumps({"in_use": contexts.in_use, "contexts": targets}, indent=2)
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with NamedTemporaryFile("w", dir=path.parent, prefix=".contexts-", delete=False) as file:  # has mode 0600
-            new = file.name
-            json.dump({"in_use": contexts.in_use, "contexts": targets}, file, indent=2)
-            file.write("\n")
-        os.replace(new, path)
+        replace_files({path: (f"{content}\n".encode(), 0o600)})
     except OSError as error:
-        if new:
-            Path(new).unlink(missing_ok=True)
         raise usage(f"{path} cannot be written: {error.strerror}", "it holds the saved contexts") from None
+    except FileUnusable as error:
+        raise usage(str(error), "it holds the saved contexts") from None
     return path
 
 

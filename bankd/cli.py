@@ -10,11 +10,13 @@ import argparse
 import sys
 import traceback
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Final
 
 from bankd import __version__
 from bankd.commandline.output import Output, Stdout, complain, discard_output, show, suggestion, tell
 from bankd.commandline.parser import Command, Parser, UsageError, examples
+from bankd.commandline.terminal import end_signals_interrupt
 from bankd.commands.callers import CERT, TOKEN
 from bankd.commands.data import CHECK_HISTORY, FORCE_NEW_CLUSTER, INSPECT, RECOVER, RESTORE, VERIFY
 from bankd.commands.nodes import CHECK, DEMO, GATEWAY, INIT, SERVE
@@ -80,7 +82,9 @@ def run(words: Sequence[str]) -> int:
     options = parser.parse(words[1:])
     if sys.platform == "win32" and command not in ON_WINDOWS:
         raise UsageError(f"bankd {command.name} needs Linux or macOS (on Windows, run it in WSL or in a container)")
-    return command.run(options)
+    # SIGTERM unwinds a command as Ctrl-C does, so that it removes its temporary files. Servers have their own rules.
+    with nullcontext() if command in (SERVE, GATEWAY) else end_signals_interrupt():
+        return command.run(options)
 
 
 def written(code: int) -> int:

@@ -32,6 +32,7 @@ MAY_IMPORT = {
     "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "os_files", "pb"},
     "textfile": frozenset(),
     "os_files": frozenset(),
+    "temporary": frozenset({"errors", "os_files"}),
     "selector": frozenset(),
     "service_manager": frozenset(),
     "tls": VALUES,
@@ -40,7 +41,7 @@ MAY_IMPORT = {
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
     "config": frozenset({"address", "errors", "textfile", "types", "units"}),
     "commandline": VALUES,
-    "snapshot": VALUES | CORE | {"config", "os_files", "wire", "storage"},
+    "snapshot": VALUES | CORE | {"config", "os_files", "temporary", "wire", "storage"},
     "node": VALUES
     | CORE
     | {
@@ -74,11 +75,11 @@ MAY_IMPORT = {
         "tracing",
         "wire",
     },
-    "demo": VALUES | {"commandline", "config", "client"},
+    "demo": VALUES | {"commandline", "config", "client", "temporary"},
     "local": frozenset({"demo"}),
     "offline": VALUES
     | CORE
-    | {"auth", "client", "config", "commandline", "node", "snapshot", "storage", "tls", "wire"},
+    | {"auth", "client", "config", "commandline", "node", "snapshot", "storage", "temporary", "tls", "wire"},
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
@@ -95,6 +96,7 @@ MAY_IMPORT = {
         "core.ledger.validation",
         "os_files",
         "snapshot",
+        "temporary",
         "textfile",
         "tracing.setup",
     },

@@ -29,23 +29,21 @@ def declare_check_history(parser: Parser) -> None:
 
 
 def check_history(options: argparse.Namespace) -> int:
-    from bankd.commandline.terminal import end_signals_interrupt
     from bankd.simulator.history.command import as_json, as_text, judge
     from bankd.simulator.history.json_lines import read_history
     from bankd.simulator.history.witness import DRIFT_PPM_MAX
 
     require_stdout()
-    with end_signals_interrupt():
-        try:
-            with open(options.file, "rb") as file:
-                records = list(read_history(file, options.file))
-        except OSError as error:
-            raise FileUnusable(f"{options.file} cannot be read: {error.strerror}") from None
-        drift_ppm_max = DRIFT_PPM_MAX if options.drift is None else options.drift
-        judgement = judge(records, options.checker, drift_ppm_max=drift_ppm_max)
-        output = Output()
-        output.attempt(show, as_json(judgement) if options.json else as_text(judgement))
-        return output.exit_code(judgement.exit_code)
+    try:
+        with open(options.file, "rb") as file:
+            records = list(read_history(file, options.file))
+    except OSError as error:
+        raise FileUnusable(f"{options.file} cannot be read: {error.strerror}") from None
+    drift_ppm_max = DRIFT_PPM_MAX if options.drift is None else options.drift
+    judgement = judge(records, options.checker, drift_ppm_max=drift_ppm_max)
+    output = Output()
+    output.attempt(show, as_json(judgement) if options.json else as_text(judgement))
+    return output.exit_code(judgement.exit_code)
 
 
 CHECK_HISTORY: Final = Command(

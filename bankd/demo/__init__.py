@@ -4,7 +4,6 @@
 running until Ctrl-C. `expected_balances` holds the balances that the cluster must have.
 """
 
-import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar, Final
@@ -14,6 +13,7 @@ from bankd.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.demo.play import play, program
 from bankd.demo.tour import TourFailed, show
 from bankd.errors import BankError, Exit, NodeError
+from bankd.temporary import temporary_folder
 
 # Small segments start fast and keep the temporary directory small. A short timeout ends the demo fast.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}
@@ -37,7 +37,7 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
     """
     try:
         with end_signals_interrupt(), ExitStack() as stack:
-            directory = Path(keep or stack.enter_context(tempfile.TemporaryDirectory(prefix="bankd-demo-"))).resolve()
+            directory = Path(keep or stack.enter_context(temporary_folder("demo"))).resolve()
             cluster = LocalCluster(
                 directory, nodes=nodes, name="demo", settings=SETTINGS, dashboard=not tour, grpc=not tour
             )

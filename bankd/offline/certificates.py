@@ -8,7 +8,6 @@ A private key is written with mode 0600. No file is replaced unless that is aske
 A certificate that replaces another one keeps its hosts, unless others are given.
 """
 
-import os
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -26,6 +25,7 @@ from bankd.commandline.output import tell
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
+from bankd.temporary import replace_files
 from bankd.tls.names import SCHEME, CertificateName, Holder
 
 CA: Final = "ca"  # the name of its files
@@ -267,11 +267,8 @@ def _write(directory: Path, issued: Mapping[str, Issued], *, replace: bool) -> N
         for path in files:
             if path.exists() and not replace:
                 raise FileUnusable(f"{path} exists and was not changed (--replace writes a new one)")
-        for path, (content, mode) in files.items():
-            new = path.with_name(f"{path.name}.new")
-            new.unlink(missing_ok=True)
-            with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
-                file.write(content)
-            new.replace(path)
+    except FileExistsError:
+        raise FileUnusable(f"{directory} is not a folder (name another one with --dir)") from None
     except OSError as error:
         raise FileUnusable(f"{error.filename} cannot be written: {error.strerror}") from None
+    replace_files(files)

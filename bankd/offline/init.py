@@ -4,8 +4,8 @@ Without addresses it writes one file, for three nodes on this machine. With `--a
 can reach them, the files have TLS and callers, and a node does not start without its certificate.
 """
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +14,7 @@ from bankd.commandline.parser import UsageError
 from bankd.config.kinds import MEMBERS_MAX, InvalidValue, parse_name
 from bankd.config.render import annotated_file
 from bankd.errors import Exit, FileUnusable
+from bankd.temporary import replace_files
 
 FILE: Final = "bankd.toml"
 PORT: Final = 7401
@@ -91,19 +92,10 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
 
 def write_new(texts: Mapping[str, str]) -> None:
     """Write all files, or none."""
-    written: list[str] = []
-    try:
-        for name, text in texts.items():
-            with open(name, "x", encoding="utf-8") as file:
-                written.append(name)
-                file.write(text)
-    except OSError as error:
-        for name in written:
-            with suppress(OSError):
-                Path(name).unlink()
-        if isinstance(error, FileExistsError):
-            raise FileUnusable(f"{error.filename} exists and was not changed (choose another name)") from None
-        raise FileUnusable(f"{error.filename or name} cannot be written: {error.strerror}") from None
+    for name in texts:
+        if os.path.lexists(name):
+            raise FileUnusable(f"{name} exists and was not changed (choose another name)")
+    replace_files({Path(name): (text.encode(), None) for name, text in texts.items()})
 
 
 def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_tls: bool) -> Iterator[str]:

@@ -3,11 +3,9 @@
 Of a damaged snapshot, the header is returned if that is sound, and the place of the damage.
 """
 
-import shutil
-import tempfile
 import weakref
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from itertools import zip_longest
 from pathlib import Path
 
@@ -32,6 +30,7 @@ from bankd.storage.history_format import file_name as history_name
 from bankd.storage.history_reader import HistoryReader
 from bankd.storage.history_store import HistoryStore
 from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader, file_name, place_in_log
+from bankd.temporary import temporary_folder
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration
 
@@ -78,12 +77,13 @@ def _temporary_store(ids_directory: Path | None) -> HistoryStore:
 
     What is checked is not written to, and an index in memory would take 15 bytes for each transfer.
     """
-    folder = Path(tempfile.mkdtemp(prefix="bankd-ids-"))
-    (folder / HISTORY).mkdir()
-    for segment in () if ids_directory is None else ids_directory.absolute().glob(f"*{IDS_SUFFIX}"):
-        (folder / HISTORY / segment.name).symlink_to(segment)
-    store = HistoryStore(OsDisk(), folder / HISTORY)
-    weakref.finalize(store, shutil.rmtree, folder, ignore_errors=True)
+    with ExitStack() as stack:
+        folder = stack.enter_context(temporary_folder("ids")) / HISTORY
+        folder.mkdir()
+        for segment in () if ids_directory is None else ids_directory.absolute().glob(f"*{IDS_SUFFIX}"):
+            (folder / segment.name).symlink_to(segment)
+        store = HistoryStore(OsDisk(), folder)
+        weakref.finalize(store, stack.pop_all().close)
     return store
 
 

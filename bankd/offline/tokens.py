@@ -7,15 +7,16 @@ callers that were written by hand stay as they are.
 import json
 import os
 import re
-import shutil
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from bankd.auth.callers import NAME, TOKEN_BYTES, Callers, hash_token, make_token, parse_callers
-from bankd.commandline.output import tell
+from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
 from bankd.errors import Exit, FileUnusable
+from bankd.temporary import replace_files, replacing
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"
 
@@ -53,23 +54,31 @@ def add(
         "token": token and hash_token(token),
     }
     lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in values.items() if value]
-    if token_file is not None:
-        _write_token(token_file, token)
-    _write(file, "\n".join([text or HEAD, _header(name), *lines, ""]))
+    # The caller is added only if its token has reached the user, because it cannot be shown again.
+    with replacing({file: ("\n".join([text or HEAD, _header(name), *lines, ""]).encode(), None)}):
+        if token_file is not None:
+            _write_token(token_file, token)
+        elif token:
+            _print_token(token, name)
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
-    if token and token_file is None:
-        print(token)
     return Exit.OK
 
 
-def _write_token(file: Path, token: str) -> None:
+def _print_token(token: str, name: str) -> None:
     try:
-        with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as private:
-            private.write(f"{token}\n")
-    except FileExistsError:
-        raise FileUnusable(f"{file} exists and was not changed (choose another name)") from None
-    except OSError as error:
-        raise FileUnusable(f"{file} cannot be written: {error.strerror}") from None
+        if sys.__stdout__ is None:
+            raise OutputUnusable("stdout is closed")
+        print(token, flush=True)
+    except (OutputUnusable, BrokenPipeError) as error:
+        discard_output(sys.stdout)
+        why = "the reader of stdout has left" if isinstance(error, BrokenPipeError) else error
+        raise OutputUnusable(f"{name} was not added, because its token cannot be shown: {why}") from None
+
+
+def _write_token(file: Path, token: str) -> None:
+    if os.path.lexists(file):
+        raise FileUnusable(f"{file} exists and was not changed (choose another name)")
+    replace_files({file: (f"{token}\n".encode(), 0o600)})
 
 
 def revoke(file: Path, name: str) -> int:
@@ -83,7 +92,7 @@ def revoke(file: Path, name: str) -> int:
         raise FileUnusable(
             f"{file} was written by hand in a way that this command cannot change (remove {name} with an editor)"
         )
-    _write(file, rest)
+    replace_files({file: (rest.encode(), None)})  # A node may read the file at any moment.
     tell(f"{file}: {name} revoked (copy the file to every node)\n")
     return Exit.OK
 
@@ -126,15 +135,3 @@ def _read(file: Path, *, missing_ok: bool = False) -> tuple[str, Callers]:
     except (OSError, UnicodeDecodeError) as error:
         raise FileUnusable(f"{file} cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     return text, parse_callers(text, str(file))
-
-
-def _write(file: Path, text: str) -> None:
-    """Replace the file as a whole: a node may read it at any moment."""
-    new = file.with_name(f"{file.name}.new")
-    try:
-        new.write_text(text, encoding="utf-8")
-        if file.exists():
-            shutil.copymode(file, new)
-        new.replace(file)
-    except OSError as error:
-        raise FileUnusable(f"{file} cannot be written: {error.strerror}") from None

@@ -10,10 +10,9 @@ Files are opened for reading only, so a backup may be on a read-only medium.
 """
 
 import os
-import secrets
 import stat
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -28,10 +27,11 @@ from bankd.os_files import O_BINARY
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
 from bankd.storage.disk import OsDisk, OsFile
-from bankd.storage.file_names import SNAPSHOT_SUFFIXES, TEMPORARY_SUFFIX
+from bankd.storage.file_names import SNAPSHOT_SUFFIXES
 from bankd.storage.pending_file import PendingFile
 from bankd.storage.snapshot_format import HEADER_BYTES_MAX, SnapshotDamaged, SnapshotHeader, decode_header
 from bankd.storage.snapshot_reader import SnapshotReader
+from bankd.temporary import temporary_path
 from bankd.wire.entries import decode_configuration
 
 # Called with the bytes of a chunk that was restored, or of a history file, and with those of the whole content.
@@ -150,22 +150,42 @@ def blocks_in(reader: SnapshotReader) -> Iterator[Block]:
     return chain.from_iterable(blocks_of(chunk, str(reader.path)) for chunk in reader.chunks())
 
 
+class _Draft(PendingFile):
+    """A pending file that gives up its temporary name when it is published or abandoned."""
+
+    def __init__(self, path: Path) -> None:
+        self._temporary = ExitStack()
+        try:
+            super().__init__(OsDisk(), self._temporary.enter_context(temporary_path(path)))
+        except BaseException:
+            self._temporary.close()
+            raise
+
+    def publish(self, name: str) -> None:
+        super().publish(name)
+        self._temporary.close()
+
+    def abandon(self) -> None:
+        with self._temporary:
+            super().abandon()
+
+
 def create(path: Path) -> PendingFile:
     """Create a backup under a temporary name next to `path`; `publish(path.name)` renames it.
 
     The temporary name is random, so two processes that write to one path do not disturb each other or an existing file.
-    A killed process leaves its temporary file, which may be deleted.
+    What a killed process has left in the folder is removed first.
 
     Raises:
       FileUnusable: there can be no such file.
       DiskFull.
     """
     try:
-        return PendingFile(OsDisk(), path.with_name(f"{path.name}.{secrets.token_hex(4)}{TEMPORARY_SUFFIX}"))
+        return _Draft(path)
     except DiskFull:
         raise
-    except DiskFailed as error:
-        why = error.__cause__.strerror if isinstance(error.__cause__, OSError) else str(error)
+    except (DiskFailed, OSError) as error:
+        why = getattr(error.__cause__ or error, "strerror", error)
         raise FileUnusable(f"{path} cannot be written: {why} (check the path, its owner and its mode)") from error
 
 

@@ -57,12 +57,9 @@ def declare(parser: Parser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from bankd.commandline.terminal import end_signals_interrupt
-
     refuse_misplaced(options)
     require_stdout()
-    with end_signals_interrupt():
-        return one_run(options) if options.seed is not None or options.plan is not None else many_runs(options)
+    return one_run(options) if options.seed is not None or options.plan is not None else many_runs(options)
 
 
 def one_run(options: argparse.Namespace) -> int:
