@@ -123,6 +123,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md again, and 
 	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md
 	$(PY) -m bench.lone_transfers --page docs/performance.md
 	$(PY) -m bench.many_connections --page docs/performance.md
+	$(PY) -m bench.quiet_watches --page docs/performance.md
 	$(PY) -m bench.time_shares --page docs/performance.md
 	$(PY) -m bench.grpc_load --page docs/performance.md
 	$(PY) -m bench --rounds 2 --page docs/performance.md
