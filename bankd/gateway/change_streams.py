@@ -18,6 +18,7 @@ from bankd.grpc_server.calls import Call
 from bankd.node.caller_limits import Places
 from bankd.pb import ledger_pb2
 from bankd.wire.methods import Method
+from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import decode_request
 
 PATH: Final = "/bank.v1.LedgerService/WatchChanges"
@@ -97,7 +98,7 @@ class _Stream:
             return
         page = ledger_pb2.ListChangesResponse.FromString(answer)
         is_first = not self._request.wait_ms
-        self._request.after = page.position
+        self._request.after, self._request.after_suffix = split_suffix(page.position)
         if page.changes or is_first:
             self._call.on_taken = self.ask
             self._call.send(answer)

@@ -29,11 +29,12 @@ from bankd.client.transfers import needed_features, result_of
 from bankd.core.ledger.commands import CreateAccount, RowDetail, SubmitTransfers, TransfersDone
 from bankd.errors import BankError, Code, IdConflict, OutcomeUnknown, Refusal, TransferRefused
 from bankd.gateway.errors import to_refusal
-from bankd.pb import bank_pb2
+from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import ROW_ID_CONFLICT, AccountId, LogIndex, TimeNs
 from bankd.wire.client_codec import without_repeated_opening, without_repeats
-from bankd.wire.hello import NO_FEATURES, Feature
+from bankd.wire.hello import Feature
 from bankd.wire.methods import Method
+from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import Read, Write, decode_request
 from bankd.wire.responses import encode_response
 
@@ -63,9 +64,11 @@ class BankGateway:
             case Refusal():
                 answer(request)
                 return nothing
+            case Read() if method in HISTORY_CALLS:
+                page = Call(method, _with_suffix_apart(method, body), bytes, features=Feature.HISTORY)
+                return self._forward(page, timeout_s, answer)
             case Read():
-                features = Feature.HISTORY if method in HISTORY_CALLS else NO_FEATURES
-                return self._forward(Call(method, body, bytes, features=features), timeout_s, answer)
+                return self._forward(Call(method, body, bytes), timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
                 tx_id, source, target, amount, *texts = columns.row(0)
                 row = transfer_row(source, target, amount, tx_id, *texts)
@@ -175,6 +178,17 @@ def transfer_done(row: Transfer) -> TransfersDone:
     missing = tuple(map(AccountId, row.missing))
     detail = RowDetail(index, time_ns, row.available, differs, missing, row.repeated)
     return TransfersDone(index, time_ns, bytes([outcome]), {0: detail})
+
+
+def _with_suffix_apart(method: Method, body: bytes) -> bytes:
+    """Move the suffix of a position or a page token into its own field, so that a node of an older version reads the request."""
+    if method is Method.LIST_CHANGES:
+        after, suffix = split_suffix(ledger_pb2.ListChangesRequest.FromString(body).after)
+        fields = ledger_pb2.ListChangesRequest(after=after, after_suffix=suffix).SerializeToString()
+    else:
+        token, suffix = split_suffix(ledger_pb2.ListTransfersRequest.FromString(body).page_token)
+        fields = ledger_pb2.ListTransfersRequest(page_token=token, page_token_suffix=suffix).SerializeToString()
+    return body + fields if suffix else body  # of two values for a field, the last one counts
 
 
 def request_id_field(request_id: str) -> bytes:

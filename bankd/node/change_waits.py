@@ -69,7 +69,7 @@ class ChangeWaits:
             return False
         if isinstance(wait.mode, Linearizable) and page.position > ChangePosition(LogIndex(result.index + 1), 0):
             return False  # the position is beyond the log, which the caller must learn now
-        wait.query = attrs.evolve(wait.query, after=page.position)
+        wait.query = attrs.evolve(wait.query, after=page.position, mark=page.mark)
         self._next_index = min(self._next_index, page.position.index) if self._waits else page.position.index
         self._waits.append(wait)
         return True

@@ -112,7 +112,7 @@ class ListAccountsResponse(_message.Message):
     def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
-    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read")
+    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     SINCE_NS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_NS_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,8 @@ class ListTransfersRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    WITH_SUFFIX_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     since_ns: int
     until_ns: int
@@ -133,7 +135,9 @@ class ListTransfersRequest(_message.Message):
     limit: int
     page_token: str
     read: _bank_pb2.ReadOptions
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+    with_suffix: bool
+    page_token_suffix: str
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ...) -> None: ...
 
 class ListTransfersResponse(_message.Message):
     __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance")
@@ -180,18 +184,22 @@ class Transfer(_message.Message):
     def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
-    __slots__ = ("account", "after", "limit", "read", "wait_ms")
+    __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    WITH_SUFFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     after: str
     limit: int
     read: _bank_pb2.ReadOptions
     wait_ms: int
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    with_suffix: bool
+    after_suffix: str
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
     __slots__ = ("changes", "position", "more", "index", "age_ms")

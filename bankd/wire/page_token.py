@@ -7,48 +7,93 @@ Any node can read it, also after a restart or an upgrade. The checksum finds a c
     <log index>_<place>     behind so many changes of this entry
     <log index>             behind all of them
 
-People and programs keep the position of a change, so it has a meaning that they can see, and no spreadsheet takes it for a fraction or a date.
+People and programs keep the position of a change, so it has a meaning that they can see.
+
+If a request asks for it, both get a suffix: a hyphen and 15 letters, as in 4182_3-kqzmxwimfhjqtrb. The letters are the two
+numbers of a `Mark` in base 26, and tie the position to the history of its bank (core/ledger/marks.py). They also keep
+`int()`, pandas and YAML from reading 4182_3 as the log index 41823.
+
+Nodes of older versions refuse a text with a suffix. So clients send the suffix in a field of its own, which these ignore.
 """
 
 import re
+from functools import lru_cache
+from string import ascii_lowercase
 from typing import Final
 from zlib import crc32
 
-from bankd.core.ledger.queries import ChangePosition, ListTransfers, Position
+from bankd.core.ledger.queries import ChangePosition, ListTransfers, Mark, Position
 from bankd.errors import Code, Refusal
 from bankd.types import LogIndex
 
-_TOKEN: Final = re.compile(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})\.([0-9a-f]{8})", re.ASCII)
+BANK_LETTERS: Final = 6
+TIME_LETTERS: Final = 9
 
+_SUFFIXED: Final = re.compile(rf"([^-]+)-([a-z]{{{BANK_LETTERS + TIME_LETTERS}}})", re.ASCII)
+_TOKEN: Final = re.compile(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})\.([0-9a-f]{8})", re.ASCII)
 _CHANGE: Final = re.compile(r"([0-9]{1,18})(?:_([0-9]{1,18}))?", re.ASCII)
+
+_BASE: Final = len(ascii_lowercase)
+_TO_DIGITS: Final = str.maketrans(ascii_lowercase, "0123456789abcdefghijklmnop")
 
 
 def encode_token(query: ListTransfers, position: Position) -> str:
     return f"{position.index}.{position.rows}.{position.row}.{_checksum(query)}"
 
 
-def decode_token(query: ListTransfers, token: str) -> Position | Refusal:
+def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | None] | Refusal:
     """`query`: all that the request says besides the token."""
-    found = _TOKEN.fullmatch(token)
+    bare, suffix = split_suffix(token)
+    found = _TOKEN.fullmatch(bare)
     if found is None or found[4] != _checksum(query):
         message = "this page_token belongs to another request: repeat all conditions with it, or begin without one"
         return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", message)
-    return Position(LogIndex(int(found[1])), int(found[2]), int(found[3]))
+    return Position(LogIndex(int(found[1])), int(found[2]), int(found[3])), _decode_suffix(suffix)
 
 
 def encode_position(position: ChangePosition) -> str:
     return f"{position.index}_{position.place}" if position.place else str(position.index - 1)
 
 
-def decode_position(text: str) -> ChangePosition | Refusal:
-    found = _CHANGE.fullmatch(text)
+def decode_position(text: str) -> tuple[ChangePosition, Mark | None] | Refusal:
+    bare, suffix = split_suffix(text)
+    found = _CHANGE.fullmatch(bare)
     if found is None:
         message = (
-            f"{text[:40]!r} is not the position of a change: it looks like 4182_3, or like 4182 for a whole log entry"
+            f"{text[:60]!r} is not the position of a change: it looks like 4182_3, or like 4182 for a whole log entry, "
+            f"and may end with a hyphen and {BANK_LETTERS + TIME_LETTERS} letters"
         )
         return Refusal(Code.INVALID_ARGUMENT, "POSITION_INVALID", message)
     index, place = found.groups()
-    return ChangePosition(LogIndex(int(index) + (place is None)), int(place or 0))
+    return ChangePosition(LogIndex(int(index) + (place is None)), int(place or 0)), _decode_suffix(suffix)
+
+
+@lru_cache(maxsize=1)  # the changes of one log entry have the same mark
+def encode_suffix(mark: Mark) -> str:
+    return _letters(mark.bank, BANK_LETTERS) + _letters(mark.time_ms, TIME_LETTERS)
+
+
+def join_suffix(text: str, suffix: str) -> str:
+    return f"{text}-{suffix}" if suffix else text
+
+
+def split_suffix(text: str) -> tuple[str, str]:
+    """Return a position or a token without its suffix, and the suffix. A text without a valid suffix stays whole."""
+    found = _SUFFIXED.fullmatch(text)
+    return (text, "") if found is None else (found[1], found[2])
+
+
+def _decode_suffix(suffix: str) -> Mark | None:
+    digits = suffix.translate(_TO_DIGITS)
+    return Mark(int(digits[:BANK_LETTERS], _BASE), int(digits[BANK_LETTERS:], _BASE)) if suffix else None
+
+
+def _letters(number: int, count: int) -> str:
+    letters = ""
+    for _ in range(count):
+        number, digit = divmod(number, _BASE)
+        letters = ascii_lowercase[digit] + letters
+    return letters
 
 
 def _checksum(query: ListTransfers) -> str:

@@ -61,7 +61,7 @@ from bankd.wire import commands
 from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
-from bankd.wire.page_token import decode_position, decode_token
+from bankd.wire.page_token import decode_position, decode_token, join_suffix
 from bankd.wire.protobuf import Parsable, is_address, parse
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields
 
@@ -93,6 +93,7 @@ class Read:
     query: Query
     mode: ReadMode
     wait_ms: int = 0  # for a change, if there is none yet
+    with_suffix: bool = False  # positions and page tokens in the answer get one
 
 
 @attrs.frozen
@@ -302,13 +303,15 @@ def _list_transfers(body: bytes) -> Read | Refusal:
         newest_first=request.newest_first,
         limit=limit,
     )
-    if not request.page_token:
-        return Read(query, decode_read_mode(request.read))
-    position = decode_token(query, request.page_token)
-    if isinstance(position, Refusal):
-        return position
+    token = join_suffix(request.page_token, request.page_token_suffix)
+    if not token:
+        return Read(query, decode_read_mode(request.read), with_suffix=request.with_suffix)
+    if isinstance(decoded := decode_token(query, token), Refusal):
+        return decoded
+    position, mark = decoded
     # The first page has fixed what counts, so a node that has applied as much has the same rows.
-    return Read(attrs.evolve(query, position=position), AtLeast(position.index))
+    query = attrs.evolve(query, position=position, mark=mark)
+    return Read(query, AtLeast(position.index), with_suffix=request.with_suffix)
 
 
 def _refuse_history(account: AccountId | None, limit: int, what: str) -> Refusal | None:
@@ -327,13 +330,15 @@ def _list_changes(body: bytes) -> Read | Refusal:
     request = parse(ledger_pb2.ListChangesRequest, body)
     account = AccountId(request.account.id) if request.HasField("account") else None
     limit = request.limit or PAGE_TRANSFERS_DEFAULT
-    after = decode_position(request.after) if request.after else None
+    text = join_suffix(request.after, request.after_suffix)
+    decoded = decode_position(text) if text else (None, None)
     if (refusal := _refuse_history(account, limit, "changes")) is not None:
         return refusal
-    if isinstance(after, Refusal):
-        return after
-    query = ListChanges(after, account, limit)
-    return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX))
+    if isinstance(decoded, Refusal):
+        return decoded
+    after, mark = decoded
+    query = ListChanges(after, account, limit, mark)
+    return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
 
 
 def _without_fields(request_class: type[Parsable], request: Request, body: bytes) -> Request:

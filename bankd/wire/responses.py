@@ -21,6 +21,7 @@ from bankd.core.ledger.commands import (
     TransferRecord,
     TransfersDone,
 )
+from bankd.core.ledger.marks import mark_at
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -34,7 +35,9 @@ from bankd.core.ledger.queries import (
     GetTransfer,
     ListChanges,
     ListTransfers,
+    Mark,
     NotFound,
+    OtherHistory,
     TransferFound,
     TransfersPage,
 )
@@ -52,7 +55,7 @@ from bankd.status import (
 )
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, Linearizable, LogIndex, TransferStatus
 from bankd.wire.methods import Method
-from bankd.wire.page_token import encode_position, encode_token
+from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
 from bankd.wire.requests import Read, Request, Write
 from bankd.wire.snapshot_codec import encode_snapshot_part, encode_snapshot_taken
 from bankd.wire.status_codec import (
@@ -133,6 +136,8 @@ def encode_response(
             return encode_snapshot_part(result)
         case NotFound():
             return _not_found(request, index)
+        case OtherHistory():
+            return _other_history(method, index)
         case RequestConflict(differs=differs):
             return _id_conflict(request, differs)
         case Malformed():
@@ -228,7 +233,9 @@ def _transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_
     balances = page.balances or repeat(None)
     return ledger_pb2.ListTransfersResponse(
         transfers=[_record(record, balance) for record, balance in zip(page.records, balances, strict=False)],
-        next_page_token="" if page.next is None else encode_token(query, page.next),
+        next_page_token=""
+        if page.next is None
+        else _suffixed(encode_token(query, page.next), _asked_mark(request, page)),
         index=index if query.position is None else query.position.index,
         age_ms=age_ms,
         balance=page.balance,
@@ -239,9 +246,12 @@ def _changes_page(request: Request, page: ChangesPage, index: LogIndex, age_ms: 
     is_latest = isinstance(request, Read) and isinstance(request.mode, Linearizable)
     if is_latest and page.position > ChangePosition(LogIndex(index + 1), 0):
         return _beyond_log(page.position, index)
+    mark = _asked_mark(request, page)
+    changes = [_change(change, mark) for change in page.changes]
+    ends_with_change = changes and page.changes[-1].position == page.position
     return ledger_pb2.ListChangesResponse(
-        changes=map(_change, page.changes),
-        position=encode_position(page.position),
+        changes=changes,
+        position=changes[-1].position if ends_with_change else _suffixed(encode_position(page.position), mark),
         more=page.more,
         index=index,
         age_ms=age_ms,
@@ -257,8 +267,27 @@ def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:
     return Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", message, metadata={"index": str(index)})
 
 
-def _change(change: Change) -> ledger_pb2.Change:
-    position, record = encode_position(change.position), change.record
+def _other_history(method: int, index: LogIndex) -> Refusal:
+    whose = "belongs to another bank, or to another cluster that was restored from a backup of this bank"
+    if method == Method.LIST_TRANSFERS:
+        return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {whose}: begin without one")
+    message = f"this position {whose}: to continue there would skip changes"
+    return Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", message, metadata={"index": str(index)})
+
+
+def _asked_mark(request: Request, page: TransfersPage | ChangesPage) -> Mark | None:
+    return page.mark if isinstance(request, Read) and request.with_suffix else None
+
+
+def _suffixed(text: str, mark: Mark | None) -> str:
+    return text if mark is None else join_suffix(text, encode_suffix(mark))
+
+
+def _change(change: Change, page_mark: Mark | None) -> ledger_pb2.Change:
+    """The mark of a change has the time of the change itself, so that its position is the same text on every page."""
+    record = change.record
+    time_ns = record.created_ns if isinstance(record, AccountRecord) else record.time_ns
+    position = _suffixed(encode_position(change.position), page_mark and mark_at(page_mark.bank, time_ns))
     if isinstance(record, AccountRecord):
         return ledger_pb2.Change(position=position, opened=_account(record))
     return ledger_pb2.Change(position=position, transfer=_record(record, change.balance))

@@ -9,7 +9,9 @@ from bankd.grpc_server.frames import WINDOW_BYTES_DEFAULT, ErrorCode, encode_res
 from bankd.pb import ledger_pb2
 from bankd.types import ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
 from bankd.wire.methods import Method
-from tests.gateway.calls import change_request, unpack
+from tests.client.older_server import ServerWithoutSuffixes
+from tests.gateway.calls import Bank, change_request, unpack
+from tests.gateway.threaded import GatewayThread
 from tests.grpc_server.http2_client import Client
 
 
@@ -45,17 +47,48 @@ def test_a_watch_without_a_position_begins_now_and_says_where_that_is(bank, name
     assert names(bank.changes(account=name, after=page.position)) == [f"{name}-t"]
 
 
+def test_a_watch_that_asks_for_suffixes_has_them_on_every_page(bank, name):
+    bank.create(name, 100)
+    bank.create(f"{name}-2")
+    watch = bank.watch(account=name, after=bank.changes(with_suffix=True).position, with_suffix=True)
+    pages = [next(watch)]
+    for number in range(2):
+        bank.transfer(name, f"{name}-2", 1, f"{name}-t{number}")
+        pages.append(next(watch))
+    watch.cancel()
+    assert [names(page) for page in pages] == [[], [f"{name}-t0"], [f"{name}-t1"]]
+    assert all(page.position[-15:].isalpha() for page in pages)
+
+
+def test_a_gateway_takes_suffixes_for_a_node_that_knows_none():
+    suffix = "-" + "b" * 15
+    with (
+        ServerWithoutSuffixes() as node,
+        GatewayThread((node.address,)) as gateway,
+        grpc.insecure_channel(gateway.address) as channel,
+    ):
+        bank = Bank(channel)
+        bank.create("a")
+        bank.submit([(tx_id, "a", "b", 1) for tx_id in ("t1", "t2")])
+        page = bank.changes(after=f"2_1{suffix}", with_suffix=True)
+        assert (names(page), page.position) == (["t2"], "2")
+        token = bank.transfers("a", limit=1).next_page_token
+        assert bank.transfers("a", page_token=token + suffix).transfers[0].client_tx_id == "t2"
+
+
 @pytest.mark.parametrize(
     ("request_fields", "code", "reason"),
     [
         ({"after": "1.5"}, "INVALID_ARGUMENT", "POSITION_INVALID"),
         ({"after": "99999999"}, "OUT_OF_RANGE", "POSITION_UNKNOWN"),
+        ({"after": "1-" + "b" * 15}, "OUT_OF_RANGE", "POSITION_UNKNOWN"),
         ({"account": "nobody"}, "NOT_FOUND", "ACCOUNT_NOT_FOUND"),
         ({"account": "@opening"}, "INVALID_ARGUMENT", "SYSTEM_ACCOUNT"),
         ({"limit": 1001}, "INVALID_ARGUMENT", "LIMIT_OUT_OF_RANGE"),
     ],
 )
-def test_a_watch_that_cannot_begin_says_why(bank, request_fields, code, reason):
+def test_a_watch_that_cannot_begin_says_why(bank, name, request_fields, code, reason):
+    bank.create(name)
     for call in (lambda: next(bank.watch(**request_fields)), lambda: bank.changes(**request_fields)):
         with pytest.raises(grpc.RpcError) as caught:
             call()
@@ -112,7 +145,7 @@ def test_the_largest_page_ends_no_stream():
     id_, numbers = "x" * ID_BYTES_MAX, dict.fromkeys(("amount", "index", "balance", "available"), 2**63 - 1)
     texts = {"memo": "x" * MEMO_BYTES_MAX, "reference": "x" * REFERENCE_BYTES_MAX, "reverses": id_}
     transfer = ledger_pb2.Transfer(client_tx_id=id_, source=id_, target=id_, missing=[id_] * 2, **texts, **numbers)
-    largest = ledger_pb2.Change(position="9" * 36, transfer=transfer)
+    largest = ledger_pb2.Change(position="9" * 53, transfer=transfer)
     page = ledger_pb2.ListChangesResponse(changes=[largest] * bank.asked[0].limit, position="9")
     bank.waiting.pop()(page.SerializeToString())
     client.take()

@@ -147,8 +147,9 @@ def test_watch_with_a_position_of_the_old_cluster_misses_no_change_of_the_new_on
     restored_on(OsDisk(), backup, config_of(tmp_path))
     ledger = opened(OsDisk(), tmp_path / "data" / "n1").ledger
     ledger.apply(BASE_INDEX + 1, 0, [SubmitTransfers(("new",), ("alice",), ("bob",), (1,))])
+    mark = ledger_after(final_entries(long_history()), 6).read(ListChanges()).mark
     for position in (ChangePosition(7, 0), ChangePosition(8, 1), ChangePosition(5_000_000, 3)):
-        [change] = ledger.read(ListChanges(position)).changes
+        [change] = ledger.read(ListChanges(position, mark=mark)).changes
         assert change.record.tx_id == "new"
 
 

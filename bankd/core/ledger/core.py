@@ -14,6 +14,7 @@ contains, and nothing is raised.
 | `filed`, `read_back` | transfers and requests that have left the memory for history files |
 | `sorted_ids` | lists accounts in order |
 | `changes` | list openings and transfers in log order |
+| `marks` | tells positions of this ledger from those of others |
 | `digest` | the state digest |
 | `state_blocks` | the state at one log index in blocks, for snapshots |
 | `restore`, `block_validation` | make a ledger from these blocks |
@@ -38,6 +39,7 @@ from bankd.core.ledger.commands import Command, CreateAccount, Malformed, Outcom
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
 from bankd.core.ledger.filed import Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.ledger.history import History
+from bankd.core.ledger.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.queries import (
     AccountFound,
@@ -52,7 +54,9 @@ from bankd.core.ledger.queries import (
     ListAccounts,
     ListChanges,
     ListTransfers,
+    Mark,
     NotFound,
+    OtherHistory,
     Query,
     TransferFound,
     TransfersPage,
@@ -87,6 +91,9 @@ class Ledger:
     _changes: Changes = attrs.field(
         init=False,
         default=attrs.Factory(lambda own: Changes(own._accounts, own._transfers, own._history), takes_self=True),
+    )
+    _marks: Marks = attrs.field(
+        init=False, default=attrs.Factory(lambda own: Marks(own._accounts, own._transfers), takes_self=True)
     )
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
 
@@ -237,18 +244,32 @@ class Ledger:
                 return NotFound() if record is None else AccountFound(record)
             case ListAccounts(after, limit, system):
                 return AccountsPage(*self._accounts.page(after, limit, system=system))
-            case ListTransfers():
-                return self._history.page(query, self.applied_index)
-            case ListChanges():
-                return self._changes.page(query, self.applied_index)
+            case ListTransfers() | ListChanges():
+                return self._read_page(query)
             case _:
                 assert_never(query)
+
+    def _read_page(self, query: ListTransfers | ListChanges) -> Answer | PageWanted:
+        if not self._marks.fits(query):
+            return OtherHistory()
+        index = self.applied_index
+        page = self._changes.page(query, index) if isinstance(query, ListChanges) else self._history.page(query, index)
+        if isinstance(page, ChangesPage) and page.position > ChangePosition(LogIndex(index + 1), 0):
+            # This node is behind the reader, and does not know the time of the changes between.
+            return attrs.evolve(page, mark=query.mark or Mark(self._marks.bank, TIME_MS_MAX))
+        return attrs.evolve(page, mark=self._mark) if isinstance(page, ChangesPage | TransfersPage) else page
+
+    @property
+    def _mark(self) -> Mark:
+        """A mark that fits every position up to the applied index."""
+        return mark_at(self._marks.bank, self.last_time_ns)
 
     def filed_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage | ChangesPage:
         """Return the page that the driver has read from history files."""
         if wanted.after is not None:
-            return self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
-        return self._history.filed_page(wanted, read)
+            changes = self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
+            return attrs.evolve(changes, mark=self._mark)
+        return attrs.evolve(self._history.filed_page(wanted, read), mark=self._mark)
 
     def freeze(self) -> "FrozenState":
         """Return the current state. It stays the same while this ledger applies further entries."""

@@ -34,6 +34,14 @@ class ListAccounts:
 
 
 @attrs.frozen
+class Mark:
+    """What ties a position to the history of its bank (marks.py). No change before the position is younger than `time_ms`."""
+
+    bank: int
+    time_ms: int
+
+
+@attrs.frozen
 class Position:
     """Where the next page of a history begins. Transfers are rows, numbered from 0 since the bank's first one."""
 
@@ -55,6 +63,7 @@ class ListTransfers:
     newest_first: bool = False
     limit: int = 100
     position: Position | None = None  # None: the first page
+    mark: Mark | None = None  # that came with the position
 
 
 @attrs.frozen(order=True)
@@ -72,6 +81,7 @@ class ListChanges:
     after: ChangePosition | None = None  # None: no change, only the latest position
     account: AccountId | None = None  # None: of any
     limit: int = 100
+    mark: Mark | None = None  # that came with `after`
 
 
 Query = GetBalance | GetTransfer | GetAccount | ListAccounts | ListTransfers | ListChanges
@@ -110,6 +120,7 @@ class TransfersPage:
     balance: int | None = None
     rows_read: int = attrs.field(default=0, eq=False)  # to estimate the time that it took
     rows: tuple[int, ...] = attrs.field(default=(), eq=False)  # the numbers of the records
+    mark: Mark | None = attrs.field(default=None, eq=False)  # of `next`
 
 
 @attrs.frozen
@@ -126,6 +137,7 @@ class ChangesPage:
     changes: tuple[Change, ...]
     position: ChangePosition  # where the next page begins
     more: bool  # there are further changes already
+    mark: Mark | None = attrs.field(default=None, eq=False)  # of `position`
 
 
 @attrs.frozen
@@ -133,4 +145,11 @@ class NotFound:
     """The state has no such account or transfer."""
 
 
-Answer = BalanceFound | TransferFound | AccountFound | AccountsPage | TransfersPage | ChangesPage | NotFound
+@attrs.frozen
+class OtherHistory:
+    """The position in the query belongs to another bank, or to another history of this one."""
+
+
+Answer = (
+    BalanceFound | TransferFound | AccountFound | AccountsPage | TransfersPage | ChangesPage | NotFound | OtherHistory
+)

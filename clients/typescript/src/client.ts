@@ -12,6 +12,7 @@ import {
   CHANGES_PAGE_FIELDS,
   CREATE_FIELDS,
   READ_FIELDS,
+  splitSuffix,
   toQuery,
   TRANSFERS_FIELDS,
   TRANSFERS_PAGE_FIELDS,
@@ -157,10 +158,13 @@ export class BankClient {
     conditions: TransferConditions & { limit?: number | undefined; pageToken?: string } = {},
   ): Promise<TransfersPage> {
     const { limit = 100, pageToken = '', read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, TRANSFERS_PAGE_FIELDS);
+    const [bare, suffix] = splitSuffix(check.text('pageToken', pageToken));
     const request = create(ListTransfersRequestSchema, {
       ...toQuery(which),
       limit: check.limit(limit),
-      pageToken: check.text('pageToken', pageToken),
+      pageToken: bare,
+      pageTokenSuffix: suffix,
+      withSuffix: true,
       read: check.readOptions(read),
     });
     const page = await this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal });
@@ -199,9 +203,12 @@ export class BankClient {
       CHANGES_PAGE_FIELDS,
     );
     if (conditions.after === '') throw new TypeError("after is empty: '0' is the beginning of the bank. Leave it out for what comes from now on");
+    const [bare, suffix] = splitSuffix(check.text('after', after));
     const request = create(ListChangesRequestSchema, {
       ...(account !== undefined && { account: { id: check.text('account', account) } }),
-      after: check.text('after', after),
+      after: bare,
+      afterSuffix: suffix,
+      withSuffix: true,
       limit: check.limit(limit),
       waitMs: check.whole('waitMs', waitMs, 0, WAIT_MS_MAX),
       read: check.readOptions(read),

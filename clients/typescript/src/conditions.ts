@@ -73,3 +73,12 @@ export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) 
     newestFirst: check.flag('newestFirst', newestFirst),
   };
 }
+
+/**
+ * A position or a page token without its suffix, and the letters of the suffix. A request has them in two fields, because older nodes and gateways
+ * refuse a text with a suffix, and ignore the second field.
+ */
+export function splitSuffix(text: string): [string, string] {
+  const [, bare = text, suffix = ''] = /^([^-]+)-([a-z]{15})$/.exec(text) ?? [];
+  return [bare, suffix];
+}

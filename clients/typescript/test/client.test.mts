@@ -243,6 +243,17 @@ test('a watch goes on where it was when no gateway could answer', async () => {
   await failure(bank.watch({ after: 'nowhere' }).next(), InvalidArgumentError);
 });
 
+test('a watch asks for suffixes, and goes on where they are not known', async () => {
+  const suffix = (gateway.suffix = 'kqzmxwimfhjqtrb');
+  const seen: string[] = [];
+  for await (const { position } of bank.watch({ after: '3' })) {
+    gateway.suffix = '';
+    if (seen.push(position) === 3) break;
+  }
+  assert.deepEqual(seen, [`4-${suffix}`, '5', '6']);
+  assert.deepEqual(gateway.suffixesSent, ['', suffix, '']);
+});
+
 test('calls that begin together wait for one connection, each for as long as it likes', async () => {
   let asked = 0;
   gateway.onHealthCheck = () => asked++;

@@ -30,6 +30,9 @@ export class FakeGateway {
   readonly script: Step[] = [];
   outcome: number = TransferStatus.COMMITTED_OK;
   available = 5n;
+  /** That it adds to positions if it is asked to; empty: it is of an older version. */
+  suffix = '';
+  readonly suffixesSent: string[] = [];
   address = '';
   onCall = () => {};
   onHealthCheck: () => unknown = () => {};
@@ -96,9 +99,12 @@ export class FakeGateway {
 
   /** One change for each call, without end. */
   #listChanges(body: Buffer): Uint8Array {
-    const position = String(Number(fromBinary(ListChangesRequestSchema, body).after) + 1);
-    const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${position}`, status: 1 }) };
-    const page = { changes: [create(ChangeSchema, { position, what })], position, index: BigInt(position) };
+    const { after, afterSuffix, withSuffix } = fromBinary(ListChangesRequestSchema, body);
+    this.suffixesSent.push(afterSuffix);
+    const index = BigInt(after) + 1n;
+    const position = withSuffix && this.suffix ? `${index}-${this.suffix}` : String(index);
+    const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${index}`, status: 1 }) };
+    const page = { changes: [create(ChangeSchema, { position, what })], position, index };
     return toBinary(ListChangesResponseSchema, create(ListChangesResponseSchema, page));
   }
 

@@ -1,0 +1,74 @@
+"""Tell whether a position, or a page token, belongs to the history of this ledger.
+
+A position alone is a log index, and every bank has those. So it comes with a `Mark`, which says two things:
+
+- Which bank it is from: a hash of the id, log index and time of the bank's first account. The cluster's id would not do,
+  because a restore changes it, and a cluster that is set up again with the same members gets the same one.
+- A time that no change before the position is younger than. Two clusters that were restored from backups of one bank have
+  the same first account, and may use the same log indexes. If this ledger has a younger change before the position, the
+  reader has never seen that change, and would skip it.
+
+Both follow from the recorded state, so they are the same on every node. A position from before a restore still fits if its
+change was lost: all changes before it that are left are older.
+
+Limits: a bank without accounts cannot be told from another one. The times of transfers in history files are not compared.
+"""
+
+from hashlib import blake2b
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.queries import ListChanges, ListTransfers, Mark
+from bankd.core.ledger.transfers import Transfers
+from bankd.types import LogIndex
+
+# Programs store marks, so these numbers and the hash never change.
+BANK_UNKNOWN: Final = 0
+BANK_MAX: Final = 26**6 - 1  # six letters
+TIME_MS_MAX: Final = 26**9 - 1  # nine letters, enough until the year 2142; no change is younger than this
+NS_PER_MS: Final = 1_000_000
+
+
+def mark_at(bank: int, time_ns: int) -> Mark:
+    return Mark(bank, min(time_ns // NS_PER_MS, TIME_MS_MAX))
+
+
+@attrs.define(eq=False)
+class Marks:
+    _accounts: Accounts
+    _transfers: Transfers
+
+    @property
+    def bank(self) -> int:
+        """The number that stands for this bank, or BANK_UNKNOWN while it has no account."""
+        first = OPENING_NUMBER + 1
+        if len(self._accounts.ids) <= first:
+            return BANK_UNKNOWN
+        index, time_ns = self._accounts.created(first)
+        hashed = blake2b(f"{index} {time_ns} {self._accounts.ids[first]}".encode(), digest_size=8)
+        return int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
+
+    def fits(self, query: ListChanges | ListTransfers) -> bool:
+        """Whether the position in a query may be one of this ledger. One without a mark always may."""
+        if query.mark is None:
+            return True
+        own = mark_at(self.bank, self._newest_before_ns(query))
+        is_same_bank = query.mark.bank == own.bank or BANK_UNKNOWN in (query.mark.bank, own.bank)
+        return is_same_bank and own.time_ms <= query.mark.time_ms
+
+    def _newest_before_ns(self, query: ListChanges | ListTransfers) -> int:
+        """Return the time of the newest change in memory that the reader counts as known, or 0."""
+        if isinstance(query, ListTransfers):
+            return 0 if query.position is None else self._time_before_row_ns(query.position.rows)
+        if query.after is None:
+            return 0
+        index = LogIndex(query.after.index if query.after.place else max(query.after.index - 1, 0))
+        _, opened_ns = self._accounts.created(self._accounts.first_opened_at(index + 1) - 1)
+        return max(opened_ns, self._time_before_row_ns(self._transfers.first_row_behind(index)))
+
+    def _time_before_row_ns(self, row: int) -> int:
+        transfers = self._transfers
+        row = min(row, len(transfers))
+        return transfers.runs.moment(row - 1)[1] if row > transfers.first_row else 0
