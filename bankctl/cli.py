@@ -5,44 +5,53 @@ prints its stack, and the exit code is 10.
 """
 
 import os
+import signal
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING
 
 from bankctl.columns import TEXT, Column
+from bankctl.command_context import CommandContext
 from bankctl.command_table import COMPLETE, GRAMMAR
-from bankctl.errors import CommandFailed, Failure, failure_of, failure_of_file, interrupted
+from bankctl.errors import ENDINGS, failure_of_ending
 from bankctl.output import Format, Host, Printer, Record
 from bankctl.parser import HelpRequest, Invocation, parse, wants_json
+from bankctl.signals import EndSignals, die_of
 from bankd import __version__
 from bankd.commandline.output import discard_output, prepare_streams
-from bankd.errors import BankError, Code, Exit, NodeError
+from bankd.errors import Exit
 from bankd.tracing.setup import start_as_environment_says
-
-if TYPE_CHECKING:
-    from bankctl.command_context import CommandContext
 
 
 def main() -> int:
     """The console script. Never raises; the result is the process's exit code."""
     prepare_streams(needs_stdout=True)
+    signals = EndSignals()
+    code = Exit.INTERRUPTED
     try:
-        return run([*map(as_utf8, sys.argv[1:])], Host(sys.stdin.buffer, sys.stdout, sys.stderr, os.environ))
+        code = run([*map(as_utf8, sys.argv[1:])], Host(sys.stdin.buffer, sys.stdout, sys.stderr, os.environ))
+    except KeyboardInterrupt:  # a second signal, while the error was printed
+        discard_output(sys.stdout)
     except BrokenPipeError:
-        return die_of_broken_pipe()
+        code = Exit.USAGE
+        if hasattr(signal, "SIGPIPE"):  # Windows has none
+            die_of(signal.SIGPIPE)
     except Exception:
         sys.excepthook(*sys.exc_info())
         return Exit.INTERNAL
+    if signals.received is not None:
+        die_of(signals.received)
+    return code
 
 
 def run(argv: Sequence[str], host: Host) -> Exit:
     """Do what `argv` (without the program's name) says. The result is the exit code.
 
     Raises:
-      BrokenPipeError: the reader of stdout has left.
+      BrokenPipeError: the reader of stdout has left. A command that has written something has said so on stderr.
     """
     printer = Printer(host, Format.JSON if wants_json(argv, host.environ) else Format.TEXT)
+    context = None
     try:
         if argv and argv[0] == COMPLETE:
             return complete(argv[1:], printer)
@@ -53,24 +62,26 @@ def run(argv: Sequence[str], host: Host) -> Exit:
         printer = Printer(host, Format(options.output), options.color, options.quiet, options.verbose)
         for name in asked.empty:
             printer.note(f"{name} is empty, which counts as not set")
-        return execute(asked, printer)
-    except BrokenPipeError:
-        raise
-    except KeyboardInterrupt:
-        failure = interrupted("nothing was changed").failure
-    except CommandFailed as error:
-        failure = error.failure
-    except BankError as error:
-        failure = failure_of(error)
-    except NodeError as error:
-        failure = failure_of_file(error)
-    except OSError as error:
-        discard_output(host.stdout)  # or the interpreter's last flush would fail as well, and end with another code
-        message = f"the result could not be written: {error.strerror}"
-        hint = "what the command changed stays changed: look before you run it again"
-        failure = Failure(Exit.INTERNAL, Code.INTERNAL, "OUTPUT_FAILED", message, hint)
-    printer.failure(failure)
-    return failure.exit
+        context = CommandContext(options, printer)
+        return execute(asked, context)
+    except ENDINGS as error:
+        reached = context.reached if context else None
+        failure = failure_of_ending(error, reached)
+        is_reader_gone = isinstance(error, BrokenPipeError)
+        if reached or not is_reader_gone:  # `history | head` is no error
+            printer.failure(failure)
+        flush_or_discard(printer)
+        if is_reader_gone:
+            raise
+        return failure.exit
+
+
+def flush_or_discard(printer: Printer) -> None:
+    """Write what is left of the result. Otherwise the interpreter's last flush may fail, and end with another code."""
+    try:
+        printer.flush()
+    except OSError:
+        discard_output(printer.host.stdout)
 
 
 def as_utf8(word: str) -> str:
@@ -96,32 +107,19 @@ def show_help(asked: HelpRequest, printer: Printer) -> Exit:
     return Exit.OK
 
 
-def version(context: "CommandContext") -> Exit:
+def version(context: CommandContext) -> Exit:
     """`bankctl version`."""
     context.printer.record(Record((Column("version", TEXT),), {"version": __version__}, f"bankctl {__version__}"))
     return Exit.OK
 
 
-def execute(asked: Invocation, printer: Printer) -> Exit:
-    from bankctl.command_context import CommandContext
-
+def execute(asked: Invocation, context: CommandContext) -> Exit:
     module, _, function = asked.command.run.partition(":")
     command = getattr(import_module(module), function)
-    if why := start_as_environment_says(
-        "bankctl"
-    ):  # before the command's time begins: OpenTelemetry takes long to load
-        printer.note(f"the command is not traced: {why}")
-    with CommandContext(asked.options, printer) as context:
+    # Before the command's time begins: OpenTelemetry takes long to load.
+    if why := start_as_environment_says("bankctl"):
+        context.printer.note(f"the command is not traced: {why}")
+    with context:
         result: Exit = command(context, **asked.values)
-    printer.flush()
+    context.printer.finish()
     return result
-
-
-def die_of_broken_pipe() -> int:
-    """If the reader of stdout has left, end like other programs: killed by SIGPIPE, without a message."""
-    import signal
-
-    discard_output(sys.stdout)  # or the flush at exit would complain
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-    os.kill(os.getpid(), signal.SIGPIPE)
-    return Exit.INTERNAL  # not reached unless SIGPIPE is blocked

@@ -5,12 +5,12 @@ UTC and amounts in minor units. Text, tables and CSV have decimal amounts. Scrip
 new ones at the end.
 """
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
+from bankctl.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
 from bankd.types import AGE_UNKNOWN_MS
 from bankd.units import byte_size, format_money
@@ -19,24 +19,6 @@ Labels = tuple[tuple[str, str], ...]
 Value = str | int | float | bool | Labels | None  # None: not known, or it does not apply
 Row = Mapping[str, Value]  # by column key
 JsonValue = str | int | float | bool | dict[str, str]
-
-# What spreadsheets calculate, some also in full width. They leave @opening alone, and run @SUM(1).
-_CALCULATED: Final = r"(?:[=+\-\t\r\uFF1D\uFF0B\uFF0D]|[@\uFF20][^(\uFF08]*[(\uFF08])"
-FORMULA: Final = re.compile(rf"'*{_CALCULATED}")
-# Where `;` separates cells, what follows one is a cell of its own, whatever quotes are around the text.
-_NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_CALCULATED})")
-_MARKED_CELL: Final = re.compile(rf";'(?=['\"]*{_CALCULATED})")
-
-# What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4, 12:30, MAR1, true. Whole
-# numbers of up to 11 digits stay as they are.
-_MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"
-_CONVERTED: Final = re.compile(
-    r"0[0-9]+|[0-9]{12,}|[0-9]*[.,][0-9]+(?:e[+-]?[0-9]+)?|[0-9]+e[+-]?[0-9]+"
-    r"|[0-9]{1,4}(?:[-/.:, ]{1,2}[0-9]{1,4}){1,3}(?: ?[ap]m)?"
-    rf"|{_MONTH}[-/., ]{{0,2}}[0-9]{{1,4}}(?:[-/., ]{{1,2}}[0-9]{{1,4}})?"
-    rf"|[0-9]{{1,4}}[-/., ]{{0,2}}{_MONTH}(?:[-/., ]{{0,2}}[0-9]{{1,4}})?|true|false",
-    re.ASCII | re.IGNORECASE,
-)
 
 
 @attrs.frozen
@@ -87,28 +69,6 @@ def pairs(labels: Labels) -> str:
 
 def unchanged(value: Any) -> Any:
     return value
-
-
-def for_spreadsheet(text: str) -> str:
-    """The text with an apostrophe before each part that a spreadsheet would run as a formula, or that has such an apostrophe already."""
-    is_marked = text.startswith("'") and _is_converted(text)
-    text = _NEXT_CELL.sub(";'", text)
-    return f"'{text}" if is_marked or FORMULA.match(text) else text
-
-
-def exactly_for_spreadsheet(text: str) -> str:
-    """The same, also for a text that a spreadsheet would change into a number or a date."""
-    return f"'{text}" if _is_converted(text) else for_spreadsheet(text)
-
-
-def from_spreadsheet(text: str) -> str:
-    """The text without the apostrophes of the two functions above."""
-    text = text[1:] if text.startswith("'") and (FORMULA.match(text) or _is_converted(text)) else text
-    return _MARKED_CELL.sub(";", text)
-
-
-def _is_converted(text: str) -> bool:
-    return _CONVERTED.fullmatch(text.lstrip("'")) is not None
 
 
 TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)

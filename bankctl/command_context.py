@@ -12,8 +12,8 @@ import attrs
 
 from bankctl import contexts
 from bankctl.contexts import Target
-from bankctl.errors import CommandFailed, Failure, exit_code, failure_of, interrupted, usage
-from bankctl.output import Host, Printer
+from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, failure_of_ending, usage
+from bankctl.output import Host, Printer, Record
 from bankctl.parser import TOKEN_VARIABLE, Options
 from bankd.errors import BankError, Code, Exit, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
@@ -34,17 +34,22 @@ QUORUM_S: Final = 5.0  # for a quorum to answer: an election takes 1 to 2 s
 
 
 class CommandContext:
-    """The client is created when it is first used, and closed with the context."""
+    """The client is created when it is first used, and closed with the context.
+
+    A command that writes keeps `reached` up to date. If anything cuts the command short, the error includes it.
+    """
 
     def __init__(self, options: Options, printer: Printer) -> None:
         self.options = options
         self.printer = printer
+        self.reached: Reached | None = None
         self._bank: SyncBankClient | None = None
         self._explainer: Explainer | None = None
         self._context_in_use = ""
         self._started_at = time.monotonic()
 
     def __enter__(self) -> Self:
+        self._started_at = time.monotonic()
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
@@ -127,12 +132,34 @@ class CommandContext:
         """
         return self.bank.list_accounts(limit=1, read=read, timeout_s=min(self.left_s() or limit_s, limit_s)).index
 
-    def out_of_time(self) -> CommandFailed:
+    def out_of_time(self) -> OutOfTime:
         message = f"the command did not end within {self.options.timeout:g} s"
         hint = "give it more with --timeout"
-        return CommandFailed(
+        return OutOfTime(
             Failure(Exit.UNAVAILABLE, Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, hint, retryable=True)
         )
+
+    @contextmanager
+    def writing(self, what: str, *, ask: str, metadata: Mapping[str, str]) -> Iterator[None]:
+        """Surround a write whose answer may never come. `ask` is the command that tells its outcome.
+
+        If the command is cut short from here on, the outcome is unknown: the failure has `metadata`, which names the id.
+        """
+        self.reached = sent = Reached(f"{what} was sent, and its outcome is unknown", f"ask: {ask}", metadata)
+        try:
+            yield
+        except (BankError, OutOfTime) as error:
+            if self.reached is not sent:  # the command has learned more since
+                raise
+            self.reached = None  # the error says whether the write may have taken effect
+            if isinstance(error, OutcomeUnknown):
+                raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.go_on)) from None
+            raise
+
+    def conclude(self, record: Record) -> None:
+        """Print the result of a command that has written all that it had to. If stdout fails, the error has the result."""
+        self.reached = Reached(f"the command is complete: {record.text}", "do not run it again")
+        self.printer.record(record)
 
 
 def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> T:
@@ -235,13 +262,11 @@ class Stopwatch:
 
 @contextmanager
 def writing(what: str, *, ask: str, metadata: Mapping[str, str]) -> Iterator[None]:
-    """Around a write whose answer may never come. `ask` is the command that tells its outcome.
-
-    Ctrl-C inside means that the outcome is unknown: the failure carries `metadata`, which names the id.
-    """
+    """Do what `CommandContext.writing` does, for a caller without a context."""
+    sent = Reached(f"{what} was sent, and its outcome is unknown", f"ask: {ask}", metadata)
     try:
         yield
-    except KeyboardInterrupt:
-        raise interrupted(f"{what} was sent, and its outcome is unknown", f"ask: {ask}", metadata) from None
+    except KeyboardInterrupt as error:
+        raise CommandFailed(failure_of_ending(error, sent)) from None
     except OutcomeUnknown as error:
-        raise CommandFailed(attrs.evolve(failure_of(error), hint=f"ask: {ask}")) from None
+        raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.go_on)) from None

@@ -2,6 +2,8 @@
 
 A command raises `CommandFailed` with a `Failure`, and `cli` prints it. `failure_of` makes a Failure from an error of the client. The message
 says what happened, the hint what to do next.
+
+A command that writes keeps a `Reached` in its context. Whatever cuts it short, the error then says how far it came.
 """
 
 from collections.abc import Mapping
@@ -10,8 +12,10 @@ from typing import Final
 import attrs
 
 from bankd import errors
-from bankd.errors import BankError, Code, Exit, NodeError
+from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError
 from bankd.units import format_money
+
+NOTHING_CHANGED: Final = "nothing was changed"
 
 
 @attrs.frozen
@@ -39,12 +43,36 @@ class Failure:
         }
 
 
+@attrs.frozen
+class Reached:
+    """How far a command that writes has come, and how to continue from there."""
+
+    done: str
+    go_on: str
+    in_doubt: Mapping[str, str] = attrs.field(factory=dict)  # names what was sent, and has no answer yet
+
+    def added_to(self, failure: Failure) -> Failure:
+        """Return the failure with this account. A hint that says "nothing was changed" loses these words."""
+        advice = failure.hint.removeprefix(NOTHING_CHANGED).removeprefix("; ")
+        hint = "; ".join(filter(None, (advice, self.go_on)))
+        metadata = {**self.in_doubt, **failure.metadata}
+        return attrs.evolve(failure, message=f"{failure.message}; {self.done}", hint=hint, metadata=metadata)
+
+
 class CommandFailed(Exception):
     """Ends the command. Raised by commands and the parser, caught in `cli.run` alone."""
 
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure.message)
         self.failure = failure
+
+
+class OutOfTime(CommandFailed):
+    """The time of --timeout is over. The place that notices it does not know how far the command came."""
+
+
+# All that can end a command and is no bug.
+ENDINGS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError)
 
 
 def usage(message: str, hint: str = "see bankctl --help") -> CommandFailed:
@@ -157,7 +185,28 @@ def hint_of(error: BankError, code: Exit) -> str:
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
 
 
-def interrupted(message: str, hint: str = "", metadata: Mapping[str, str] | None = None) -> CommandFailed:
-    """Ctrl-C. With `metadata`: a write was sent, and its outcome is unknown."""
-    reason = "OUTCOME_UNKNOWN" if metadata else "INTERRUPTED"
-    return CommandFailed(Failure(Exit.INTERRUPTED, Code.CANCELLED, reason, message, hint, False, metadata or {}))
+def failure_of_ending(error: BaseException, reached: Reached | None) -> Failure:
+    """Return the Failure for one of ENDINGS. `reached` is None if the command has written nothing."""
+    match error:
+        case KeyboardInterrupt():
+            reached = reached or Reached(NOTHING_CHANGED, "")
+            reason = "OUTCOME_UNKNOWN" if reached.in_doubt else "INTERRUPTED"
+            return Failure(
+                Exit.INTERRUPTED, Code.CANCELLED, reason, reached.done, reached.go_on, metadata=reached.in_doubt
+            )
+        case OutOfTime():
+            failure = error.failure
+        case CommandFailed():  # the command has said all that it knows
+            return error.failure
+        case BankError():
+            failure = failure_of(error)
+        case NodeError():  # so has its message
+            return failure_of_file(error)
+        case OSError(filename=None):
+            message = f"the result could not be written: {error.strerror}"
+            hint = "" if reached else f"{NOTHING_CHANGED}; check where stdout goes, then try again"
+            failure = Failure(Exit.USAGE, Code.INTERNAL, "OUTPUT_FAILED", message, hint)
+        case _:
+            assert isinstance(error, OSError)
+            failure = failure_of_file(FileUnusable(f"{error.filename} cannot be used: {error.strerror}"))
+    return reached.added_to(failure) if reached else failure

@@ -19,6 +19,7 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
+from bankctl.errors import ENDINGS
 from bankd.client import BankClient, Transfer, TransferRequest
 from bankd.errors import BankError
 from bankd.types import TransferStatus
@@ -232,6 +233,20 @@ class Load:
             balances |= {account.account: account.balance for account in page.accounts}
             after = page.accounts[-1].account
         return balances
+
+
+def run_tasks(main: Callable[[], Awaitable[T]]) -> T:
+    """Do what `trio.run` does. What ends a command, such as Ctrl-C in a task, is raised without its exception group."""
+    try:
+        return trio.run(main)
+    except BaseExceptionGroup as group:
+        ending: BaseException | None
+        ending, bugs = group.split(ENDINGS)
+        if ending is None or bugs is not None:
+            raise
+        while isinstance(ending, BaseExceptionGroup):
+            ending = ending.exceptions[0]
+        raise ending from None
 
 
 async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:

@@ -96,6 +96,8 @@ class Lookups:
     def _side_by_side(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
         import trio
 
+        from bankctl.load_generator import run_tasks
+
         left_s = self._context.left_s()
         found: dict[str, Any] = {}
 
@@ -104,13 +106,9 @@ class Lookups:
                 await self._ask_all(call, ids, options, found)
 
         try:
-            trio.run(ask_in_time)
+            run_tasks(ask_in_time)
         except trio.TooSlowError:
             raise self._context.out_of_time() from None
-        except BaseExceptionGroup as group:  # Ctrl-C in the middle of a task
-            if group.subgroup(KeyboardInterrupt):
-                raise KeyboardInterrupt from None
-            raise
         return found
 
     async def _ask_all(

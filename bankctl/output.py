@@ -4,6 +4,8 @@ Results go to stdout, everything else to stderr. A command hands over a `Record`
 `Listing` (many); text, table, json, jsonl and csv follow from their columns. Rows are printed as
 they come: a listing of millions is never held, except where one JSON document or a table's widths
 need a block of it.
+
+A failure of stdout raises OSError. A message that stderr does not take is dropped: it must not stop a payment.
 """
 
 import os
@@ -21,6 +23,7 @@ import attrs
 from bankctl.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
 from bankctl.errors import Failure
 from bankctl.table import table_lines
+from bankd.commandline.output import tell
 from bankd.commandline.terminal import Progress
 
 COLUMNS_MIN: Final = 80
@@ -78,6 +81,7 @@ class Printer:
     color: str = "auto"  # auto, always, never
     quiet: bool = False
     verbose: bool = False
+    _warnings: list[str] = attrs.field(factory=list)  # for programs, which get them at the end
 
     def record(self, record: Record) -> None:
         match self.format:
@@ -113,6 +117,12 @@ class Printer:
     def flush(self) -> None:
         self.host.stdout.flush()
 
+    def finish(self) -> None:
+        """End the output of a command that has no error."""
+        self.flush()
+        if self._warnings:
+            self._say(dump({"warning": "; ".join(self._warnings)}, self.host.stderr))
+
     @property
     def columns(self) -> int:
         """How wide the terminal is; COLUMNS says otherwise. Off a terminal it is as wide as the narrowest."""
@@ -138,7 +148,17 @@ class Printer:
     def note(self, text: str) -> None:
         """A note for people, not a part of the result."""
         if self.takes_notes:
-            print(one_line(text), file=self.host.stderr)
+            self._say(one_line(text))
+
+    def warn(self, text: str) -> None:
+        """Say that the result may not be what was asked for. -q does not silence this.
+
+        Programs read at most one JSON object from stderr. So they get all warnings at the end, or within the error.
+        """
+        if self.for_programs:
+            self._warnings.append(text)
+        else:
+            self._say(f"warning: {one_line(text)}")
 
     def progress(self, total: int = 0, *, in_bytes: bool = False) -> Progress:
         """A progress bar, which -q silences."""
@@ -147,19 +167,22 @@ class Printer:
     def detail(self, text: str) -> None:
         """Printed only with -v."""
         if self.verbose:
-            print(one_line(text), file=self.host.stderr)
+            self._say(one_line(text))
 
     def complain(self, text: str) -> None:
         """A part of an error that has its line to itself; in JSON it is in the error's metadata."""
         if not self.for_programs:
-            print(one_line(text), file=self.host.stderr)
+            self._say(one_line(text))
 
     def failure(self, failure: Failure) -> None:
         if self.for_programs:
-            print(dump(failure.as_json(), self.host.stderr), file=self.host.stderr)
+            warnings = {"warning": "; ".join(self._warnings)} if self._warnings else {}
+            self._say(
+                dump(attrs.evolve(failure, metadata={**failure.metadata, **warnings}).as_json(), self.host.stderr)
+            )
             return
         label = styled("error:", f"{BOLD};{RED}", self.colored(self.host.stderr))
-        print(f"{label} {failure.reason}: {one_line(failure.sentence)}", file=self.host.stderr)
+        self._say(f"{label} {failure.reason}: {one_line(failure.sentence)}")
         for key, value in sorted(failure.metadata.items()):
             self.detail(f"  {key}: {value}")
 
@@ -177,6 +200,9 @@ class Printer:
         if environ.get("FORCE_COLOR"):
             return True
         return stream.isatty() and environ.get("TERM") != "dumb"
+
+    def _say(self, line: str) -> None:
+        tell(f"{line}\n", to=self.host.stderr)
 
     def _line(self, text: str) -> None:
         self.host.stdout.write(f"{text}\n")

@@ -1,55 +1,116 @@
 """Times, months and time zones as people type them. Without an offset a time is in UTC, or in the zone that is given with it.
 
-A one-shot command should start fast, so the modules of dates are loaded when one is typed.
+Only the forms of ISO 8601 are read. `datetime.fromisoformat` alone would guess: it takes any character between day and
+time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bankctl itself prints.
 """
 
 import re
-from typing import TYPE_CHECKING, Final
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from typing import Final
 
-if TYPE_CHECKING:
-    from datetime import datetime, tzinfo
+from bankctl.errors import usage
+from bankd.client.arguments import moment as to_ns
+from bankd.commandline.output import suggestion
 
+_NS_MAX: Final = 2**64 - 1000  # later times are clamped
 _MONTH: Final = re.compile(r"([0-9]{4})-([0-9]{2})", re.ASCII)
+_MOMENT: Final = re.compile(
+    r"""
+    (?P<day> \d{4}-\d\d-\d\d | \d{8} | \d{4}-W\d\d(-\d)? | \d{4}W\d{2,3} )
+    ( [T _/] (?P<hour> \d\d )
+      ( (?P<colon> :? ) (?P<minute> \d\d ) ( (?P=colon) (?P<second> \d\d ) ( [.,] (?P<fraction> \d{1,9} ) 0* )? )? )?
+      ( [ ]? (?P<offset> Z | (?P<sign> [+-] ) (?P<hours> \d\d ) ( :? (?P<minutes> [0-5]\d ) (:00)? )? ) )?
+    )?
+    """,
+    re.ASCII | re.IGNORECASE | re.VERBOSE,
+)
 
 
-def parse_moment(text: str) -> "datetime":
+class Moment(datetime):
+    """A datetime that is as exact as the times of the ledger."""
+
+    nanosecond: int = 0  # after the microsecond
+
+
+def parse_moment(text: str) -> Moment:
     """A day, or a time such as 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00."""
-    from datetime import datetime
-
+    found = _MOMENT.fullmatch(text)
+    if found is None:
+        forms = "2026-11-01, 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00"
+        raise ValueError(f"{text!r} is not a time: write it as {forms}")
+    hour, minute, second, hours, minutes = (
+        int(part or 0) for part in found.group("hour", "minute", "second", "hours", "minutes")
+    )
+    microsecond, nanosecond = divmod(int((found["fraction"] or "").ljust(9, "0")), 1000)
     try:
-        return datetime.fromisoformat(text)
+        offset = timedelta(hours=hours, minutes=minutes) * (-1 if found["sign"] == "-" else 1)
+        zone = timezone(offset) if found["offset"] else None
+        day = date.fromisoformat(found["day"])
+        moment = Moment(day.year, day.month, day.day, hour, minute, second, microsecond, zone)
     except ValueError:
-        raise ValueError(f"{text!r} is not a time: write it as 2026-11-01 or 2026-11-01T12:30") from None
+        raise ValueError(f"{text!r} is not a time: there is no such day, time of day or offset") from None
+    moment.nanosecond = nanosecond
+    return moment
 
 
-def parse_month(text: str) -> "datetime":
+def parse_month(text: str) -> datetime:
     """The beginning of a month such as 2026-11, in no zone yet."""
-    from datetime import datetime
-
     found = _MONTH.fullmatch(text)
     if found is None or not 1 <= int(found[2]) <= 12 or not 1970 <= int(found[1]) < 2500:
         raise ValueError(f"{text!r} is not a month: write it as 2026-11")
     return datetime(int(found[1]), int(found[2]), 1)
 
 
-def parse_zone(text: str) -> "tzinfo":
+def parse_zone(text: str) -> tzinfo:
     """A time zone by its name, such as Europe/Zurich."""
-    from datetime import UTC
-
     if text.upper() == "UTC":  # known also where no zones are installed
         return UTC
-    from zoneinfo import ZoneInfo
+    from zoneinfo import ZoneInfo, available_timezones  # takes some milliseconds, which other commands do without
 
     try:
         return ZoneInfo(text)
     except (ValueError, OSError, LookupError):
-        raise ValueError(f"{text!r} is not a time zone that this machine knows: write it as Europe/Zurich") from None
+        known = available_timezones() - {"localtime"}
+    if not known:
+        raise ValueError(
+            f"{text!r} cannot be looked up, because this machine has no time zone database: "
+            "install it with pip install tzdata, or give times with their offset, as in 2026-11-01T00:00+01:00"
+        )
+    meant = suggestion(text, known) or ": write it as Europe/Zurich"
+    raise ValueError(f"{text!r} is not a time zone that this machine knows{meant}")
 
 
-def in_zone(moment: "datetime | None", zone: "tzinfo") -> "datetime | None":
+def in_zone(moment: datetime | None, zone: tzinfo) -> datetime | None:
     """The moment with its own offset, or else in this zone."""
     return moment.replace(tzinfo=zone) if moment is not None and moment.tzinfo is None else moment
 
 
-def next_month(month: "datetime") -> "datetime":
+def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
+    """Return the time of a flag in nanoseconds since 1970, or None if it was not given.
+
+    Raises CommandFailed (usage): the clocks of the zone skip this time, or show it twice. Midnight is never refused,
+    because it stands for the beginning of its day.
+    """
+    local = in_zone(moment, zone)
+    if local is None:
+        return None
+    other = local.replace(fold=1)
+    if local.utcoffset() != other.utcoffset() and local.time() != time():
+        raise usage(
+            f"{flag}: the clocks of {zone} are changed around {local:%Y-%m-%d %H:%M}, so they skip it or show it twice",
+            f"write {local.isoformat()} or {other.isoformat()}",
+        )
+    ns = to_ns(flag, local)
+    return ns + moment.nanosecond if isinstance(moment, Moment) and ns < _NS_MAX else ns
+
+
+def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tuple[int, int | None]:
+    """Return --since and --until in nanoseconds; None is no end. Raises CommandFailed (usage)."""
+    since_ns, until_ns = nanoseconds("--since", since, zone) or 0, nanoseconds("--until", until, zone)
+    if until_ns is not None and until_ns < since_ns:
+        raise usage("--until is before --since", "exchange them")
+    return since_ns, until_ns
+
+
+def next_month(month: datetime) -> datetime:
     return month.replace(year=month.year + month.month // 12, month=month.month % 12 + 1)

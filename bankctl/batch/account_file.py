@@ -6,20 +6,25 @@ The id of the request that opens an account follows from the row: from the accou
 whatever file it stands, and a later run learns when that was.
 
 An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row with the total.
+
+A file that `bankctl account list` wrote has the column `created_index`. Its accounts are taken exactly as they are.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from typing import Final
 
 import attrs
 
-from bankctl.batch.csv_file import csv_records
+from bankctl.batch.csv_file import csv_records, find_header
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, Layout, tidy
-from bankctl.batch.reader import BatchInvalid, Fault, csv_id, read_content, to_text
+from bankctl.batch.reader import BatchInvalid, Fault, read_content, to_text
+from bankctl.batch.reading import Reading
 from bankctl.money import parse_money
 from bankd.core.ledger.validation import validate_account_id
 from bankd.types import BALANCE_MAX
@@ -32,6 +37,8 @@ ACCOUNTS: Final = Layout(
     "call the column with the opening balances initial_balance",
 )
 _TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b.*", re.IGNORECASE)
+LISTED: Final = "created_index"
+_JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
 
 
@@ -41,6 +48,7 @@ class NewAccount:
     account: str
     initial_balance: int
     has_balance: bool  # the row says what it is
+    former: str = ""  # the account of the former reading (`reading`), if that is another one
 
     @property
     def request_id(self) -> str:
@@ -57,9 +65,10 @@ def read_accounts(
 
 
 def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[NewAccount]:
-    records, to_id, to_balance = (
-        (csv_records, csv_id, _csv_balance) if file_format == "csv" else (json_records, tidy, _json_balance)
-    )
+    is_csv = file_format == "csv"
+    records = csv_records if is_csv else json_records
+    reading = Reading(is_csv, is_exact=_is_listing(text, is_csv=is_csv))
+    former = reading.former(text)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
     for line, cells in records(text, ACCOUNTS, ignored):
@@ -68,28 +77,44 @@ def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Ne
                 raise cells
             if ACCOUNTS.money in ignored:  # a column that is known is read otherwise
                 cells = (cells[0], None)
-            rows.append(_new_account(line, cells, to_id, to_balance))
+            rows.append(_new_account(line, cells, reading, former))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
-    faults += (*_repeated(rows), *_unclear_balances(rows))
+    faults += (*_repeated(rows), *_missing_balances(rows), *(() if reading.is_exact else _total(rows)))
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
-    return rows
+    # If two rows had one name in the former reading, the file was refused, and opened nothing.
+    names = Counter(row.former or row.account for row in rows)
+    return [attrs.evolve(row, former="") if names[row.former] > 1 else row for row in rows]
 
 
-def _new_account(
-    line: int, cells: Cells, to_id: Callable[[str], str], to_balance: Callable[[object], int]
-) -> NewAccount:
+def _is_listing(text: str, *, is_csv: bool) -> bool:
+    """Return whether `bankctl account list` wrote the file."""
+    if not is_csv:
+        return _JSON_LISTED.search(text) is not None
+    try:
+        return LISTED in find_header(text, ACCOUNTS).keys
+    except ValueError:
+        return False  # `csv_records` says what is wrong
+
+
+def _new_account(line: int, cells: Cells, reading: Reading, former: Reading | None) -> NewAccount:
     """Raises ValueError: a cell has another type, or is not what its column says."""
-    account = to_id(to_text("account", cells[0]))
+    cell = to_text("account", cells[0])
+    account = former_account = reading.account(cell)
+    with suppress(ValueError):  # the file was refused then
+        former_account = former.account(cell) if former else account
     refusal = validate_account_id(account, system_allowed=False)
     if not account or refusal is not None:
         raise ValueError(f"account: {refusal.message if account and refusal else 'an account is missing'}")
+    is_empty = cells[1] is None or cells[1] == ""
     try:
-        is_empty = cells[1] is None or cells[1] == ""
-        return NewAccount(line, account, 0 if is_empty else to_balance(cells[1]), has_balance=not is_empty)
+        balance = 0 if is_empty else _csv_balance(cells[1]) if reading.is_csv else _json_balance(cells[1])
     except ValueError as error:
         raise ValueError(f"initial_balance: {error}") from None
+    if former_account == account or validate_account_id(former_account, system_allowed=False):
+        former_account = ""
+    return NewAccount(line, account, balance, not is_empty, former_account)
 
 
 def _csv_balance(cell: object) -> int:
@@ -106,14 +131,17 @@ def _json_balance(cell: object) -> int:
     return balance
 
 
-def _unclear_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
-    total = sum(row.initial_balance for row in rows)
+def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     if any(row.has_balance for row in rows):
         for row in rows:
             if not row.has_balance:
                 yield Fault(
                     row.line, "initial_balance: an amount is missing: write 0.00 to open the account with nothing"
                 )
+
+
+def _total(rows: Sequence[NewAccount]) -> Iterator[Fault]:
+    total = sum(row.initial_balance for row in rows)
     if rows and 0 < rows[-1].initial_balance * 2 == total and _TOTAL.fullmatch(rows[-1].account):
         yield Fault(rows[-1].line, f"account: {rows[-1].account!r} is the total of the other rows (delete this row)")
 

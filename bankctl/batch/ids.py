@@ -18,9 +18,14 @@ still counts:
 - A row that was refused because there is no account " bob" is sent to "bob" under a new id: a refused id never pays.
 Not recognised are a file without ids that 0.1.0 sent and that was saved in another form since, and ids that lost other spaces than
 one in front.
+
+The first builds of 0.2.0 read some cells in another way (`reading`). What they recorded counts, too:
+- Ids are computed from the former reading. So the same bytes have the same ids in both programs, and the ledger
+  prevents a second payment without being asked.
+- A row that is read differently now is asked for under its former id. If it is on record, it goes out as it was recorded.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import chain, combinations
 from typing import Any, Final, Protocol
@@ -30,10 +35,12 @@ import attrs
 from bankctl.batch.layout import tidy
 from bankctl.batch.payment import TEXTS, Payment
 from bankctl.batch.reader import BatchInvalid, Fault
+from bankctl.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer, TransferRequest
 from bankd.types import TransferStatus
 
 HASH_DIGITS: Final = 32  # 128 bits: no two files meet
+OPEN_FIRST: Final = "open the accounts first, with bankctl account import: a refusal would use up the id"
 
 
 class Ledger(Protocol):
@@ -50,34 +57,62 @@ def requests_for(payments: Sequence[Payment], content: bytes, run: str | None, l
     """One request for each payment, in order.
 
     Raises:
-      BatchInvalid: an account's name can mean two accounts.
+      BatchInvalid: an account's name can mean two accounts, or an account of a recorded transfer is missing.
       BankError: the ledger could not be asked.
     """
-    names = literal_names(payments, ledger)
-    own_ids = ids_from_payments(payments, run)
-    refuse_forgotten_texts(payments, run, ledger)
+    names, renamed = literal_names(payments, ledger), former_accounts(payments, ledger)
+    former = former_payments(payments)
+    own_ids = ids_in_any_spelling(payments, run, ledger)
+    refuse_forgotten_texts(former, run, ledger)
     old_prefix = None if run else prefix_on_record(payments, content, ledger)
+    originals = former_originals(payments, ledger)
     requests: list[TransferRequest] = []
-    old_ids: dict[int, str] = {}  # of the rows whose values 0.1.0 took otherwise, by place
+    old_ids: dict[int, list[str]] = {}  # of the rows whose values an earlier program took otherwise, by place
     for place, payment in enumerate(payments):
         typed = payment.typed
-        source, target = payment.source, payment.target
+        source, target = renamed.get(payment.source, payment.source), renamed.get(payment.target, payment.target)
         tx_id = payment.tx_id or (f"{old_prefix}-{payment.number}" if old_prefix else own_ids[place])
+        if payment.former is not None:
+            old_ids[place] = [payment.former.tx_id or tx_id]
         if typed is not None:
             source = typed.source if typed.source in names else source
             target = typed.target if typed.target in names else target
             if typed.tx_id or old_prefix:
-                old_ids[place] = typed.tx_id or tx_id
+                old_ids.setdefault(place, []).append(typed.tx_id or tx_id)
+        reverses = originals.get(payment.reverses, payment.reverses)
         requests.append(
-            TransferRequest(source, target, payment.amount, tx_id, payment.memo, payment.reference, payment.reverses)
+            TransferRequest(source, target, payment.amount, tx_id, payment.memo, payment.reference, reverses)
         )
-    recorded = ledger.transfers(set(old_ids.values())) if old_ids else {}
-    firsts = {place: recorded[old_id] for place, old_id in old_ids.items() if old_id in recorded}
-    firsts.update(recorded_with_space(payments, ledger))
+    firsts = recorded_under(old_ids, payments, requests, ledger) | recorded_with_space(former, ledger)
     for place, first in firsts.items():
         new_id = payments[place].tx_id or own_ids[place]
         requests[place] = again(payments[place], requests[place], first, new_id)
     return requests
+
+
+def recorded_under(
+    old_ids: Mapping[int, Sequence[str]],
+    payments: Sequence[Payment],
+    requests: Sequence[TransferRequest],
+    ledger: Ledger,
+) -> dict[int, Transfer]:
+    """Return, by place, what is on record for the rows of which an old id is. The newest of them is listed first.
+
+    Several ids of a row can be on record: each program may have sent it again after a refusal, or one is the id of
+    another transfer. The newest that names this payment counts.
+    """
+    recorded = {**ledger.transfers({tx_id for ids in old_ids.values() for tx_id in ids})} if old_ids else {}
+    found = {
+        place: [payments[place].tx_id, *ids] for place, ids in old_ids.items() if not recorded.keys().isdisjoint(ids)
+    }
+    recorded |= ledger.transfers({ids[0] for ids in found.values()} - recorded.keys()) if found else {}
+    return {
+        place: max(
+            (recorded[tx_id] for tx_id in ids if tx_id in recorded),
+            key=lambda first: is_same_payment(payments[place], requests[place], first),
+        )
+        for place, ids in found.items()
+    }
 
 
 def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int, Transfer]:
@@ -97,15 +132,68 @@ def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int
 
 def again(payment: Payment, request: TransferRequest, first: Transfer, new_id: str) -> TransferRequest:
     """How to send a payment whose old id is on record, as `first`."""
-    if (tidy(first.source), tidy(first.target), first.amount) != (payment.source, payment.target, payment.amount):
-        # Another payment. The ledger says so, unless the id was nothing but spaces, and so is none.
+    if not is_same_payment(payment, request, first):
+        # The ledger says so, unless the id was nothing but spaces, and so is none.
         return attrs.evolve(request, tx_id=first.tx_id) if payment.tx_id else request
     misnamed = (first.source, first.target) != (request.source, request.target)
     if first.status is TransferStatus.COMMITTED_INVALID_ACCOUNT and misnamed and new_id != first.tx_id:
         return attrs.evolve(request, tx_id=new_id)
-    return TransferRequest(
-        first.source, first.target, first.amount, first.tx_id, payment.memo, payment.reference, payment.reverses
-    )
+    texts = texts_of(request)
+    if payment.former is not None and texts_of(first) == texts_of(payment.former):
+        texts = texts_of(first)
+    return TransferRequest(first.source, first.target, first.amount, first.tx_id, *texts)
+
+
+def is_same_payment(payment: Payment, request: TransferRequest, first: Transfer) -> bool:
+    """Return whether `first` has the amount of the payment, and its accounts in any reading."""
+    readings = (payment, payment.typed or payment, payment.former or payment, request)
+    accounts = {(tidy(row.source), tidy(row.target)) for row in readings}
+    return first.amount == payment.amount and (tidy(first.source), tidy(first.target)) in accounts
+
+
+def texts_of(row: Payment | Transfer | TransferRequest) -> tuple[str, str, str]:
+    return row.memo, row.reference, row.reverses
+
+
+def former_payments(payments: Sequence[Payment]) -> list[Payment]:
+    return [row.former or row for row in payments]
+
+
+def former_originals(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
+    """Return the former ids of the transfers to reverse that are on record under these alone, by their present ids."""
+    ids = {row.reverses: row.former.reverses for row in payments if row.former and row.former.reverses != row.reverses}
+    recorded = ledger.transfers({*ids, *ids.values()}) if ids else {}
+    return {now: former for now, former in ids.items() if former in recorded and now not in recorded}
+
+
+def former_accounts(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
+    """Check that the accounts of recorded transfers exist. Return the names that an earlier copy gave to missing ones.
+
+    A transfer to a missing account would be recorded as refused, and its id could never be used for the copy.
+
+    Raises:
+      BatchInvalid: an account is missing.
+      BankError: the ledger could not be asked.
+    """
+    if not payments or not payments[0].is_recorded:
+        return {}
+    first_rows: dict[str, tuple[Payment, str]] = {}  # the first row of each account, and its former name
+    for row, former in zip(payments, former_payments(payments), strict=True):
+        first_rows.setdefault(row.source, (row, former.source))
+        first_rows.setdefault(row.target, (row, former.target))
+    existing = ledger.accounts(first_rows)
+    missing = {name: found for name, found in first_rows.items() if name not in existing}
+    renamed = {name: former for name, (_, former) in missing.items() if former not in first_rows}
+    is_begun = renamed and ledger.transfers([(payments[0].former or payments[0]).tx_id])
+    existing = ledger.accounts(set(renamed.values())) if is_begun else ()
+    faults = [
+        Fault(row.line, f"{'from' if name == row.source else 'to'}: there is no account {name!r} ({OPEN_FIRST})")
+        for name, (row, _) in missing.items()
+        if renamed.get(name) not in existing
+    ]
+    if faults:
+        raise BatchInvalid(faults)
+    return renamed
 
 
 def literal_names(payments: Sequence[Payment], ledger: Ledger) -> Collection[str]:
@@ -130,6 +218,34 @@ def changed_names(payment: Payment) -> list[tuple[str, str, str]]:
         return []
     names = (("from", payment.typed.source, payment.source), ("to", payment.typed.target, payment.target))
     return [(column, typed, name) for column, typed, name in names if typed != name]
+
+
+def ids_in_any_spelling(payments: Sequence[Payment], run: str | None, ledger: Ledger) -> list[str]:
+    """Return an id for each payment. If the payments were sent before in another spelling, these are their ids.
+
+    The memo @ann may have an apostrophe in CSV, and has none in JSON. The former reading, from which ids come, keeps it.
+    """
+    former = former_payments(payments)
+    own_ids = ids_from_payments(former, run)
+    first = next((place for place, row in enumerate(payments) if not row.tx_id), None)
+    if first is None:
+        return own_ids
+    others = [ids_from_payments(rows, run) for rows in spellings(payments) if rows != former]
+    recorded = ledger.transfers({ids[first] for ids in (own_ids, *others)}) if others else {}
+    return next((ids for ids in (own_ids, *others) if ids[first] in recorded), own_ids)
+
+
+def spellings(payments: Sequence[Payment]) -> Iterator[list[Payment]]:
+    """Yield the payments in the former reading of a file without apostrophes, and of one with all of them."""
+
+    def marked(row: Payment) -> Payment:
+        texts: dict[str, Any] = {
+            name: from_spreadsheet(for_spreadsheet(getattr(row, name)), formerly=True) for name in ("tx_id", *TEXTS)
+        }
+        return attrs.evolve(row, **texts)
+
+    yield list(payments)
+    yield [marked(row) if has_at_sign(row.tx_id + row.memo + row.reference + row.reverses) else row for row in payments]
 
 
 def ids_from_payments(payments: Sequence[Payment], run: str | None) -> list[str]:

@@ -26,6 +26,7 @@ class Layout:
     money: str  # the column with amounts
     item: str  # what a row is, as in "a payment"
     advice: str = ""  # what an unknown column may have been meant for
+    has_recorded_ids: bool = False  # then an id may be nothing but spaces
 
 
 def tidy(text: str) -> str:

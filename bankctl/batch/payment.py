@@ -21,6 +21,7 @@ RECORDED: Final = Layout(
     REQUIRED,
     "amount",
     "a change",
+    has_recorded_ids=True,
 )
 
 
@@ -35,7 +36,7 @@ class Typed:
 
 @attrs.frozen
 class Payment:
-    """A row that can be sent. `typed` is set where it differs from the ids here."""
+    """A row that can be sent. `typed` and `former` are set where they differ from the values here."""
 
     number: int  # the first payment is 1
     line: int
@@ -47,6 +48,8 @@ class Payment:
     memo: str = ""
     reference: str = ""
     reverses: str = ""  # the id of the transfer whose money this one returns
+    is_recorded: bool = False  # the row is a transfer that a bank has made, as `bankctl export` writes it
+    former: "Payment | None" = None  # the same row in the former reading (`reading`)
 
 
 def fault_of(payment: Payment) -> str | None:

@@ -6,7 +6,8 @@ lines hold objects with the same keys and amounts in minor units, as programs wr
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same payments, or
 a fault. What has two meanings is a fault.
 
-Of a file that `bankctl export`, `watch` or `history` wrote, the transfers that moved money are the payments, with the same ids.
+Of a file that `bankctl export`, `watch` or `history` wrote, the transfers that moved money are the payments, with the same ids
+and accounts.
 
 Limits: `FILE_BYTES_MAX`; the file is held in memory, in all about 600 bytes a row.
 """
@@ -22,7 +23,7 @@ from bankctl.batch.csv_file import csv_records, find_header
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, tidy
 from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, TEXTS, Payment, Typed, fault_of
-from bankctl.columns import from_spreadsheet
+from bankctl.batch.reading import Reading
 from bankctl.money import parse_amount
 from bankd.client.transfers import columns_of
 from bankd.core.ledger.validation import rows_well_formed
@@ -36,7 +37,6 @@ RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are 
 _JSON_RECORD: Final = re.compile(
     r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
 )
-_SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)  # what spreadsheets make of 123456789012
 CHECKED_ROWS: Final = 8192  # in one step
 WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
 _OUTCOMES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
@@ -88,17 +88,14 @@ def read_content(
 def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Payment]:
     """Raises BatchInvalid."""
     is_csv = file_format == "csv"
-    records, to_amount, to_account = (csv_records, csv_amount, csv_id) if is_csv else (json_records, json_amount, tidy)
-    to_value: Callable[[str], str] = to_account
-    layout = PAYMENTS
+    records = csv_records if is_csv else json_records
     is_recorded = has_records(text, is_csv=is_csv)
     deciding = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
     if needed := next((name for name in ignored if name in deciding), None):
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
-    if is_recorded:
-        # Ids and texts exactly as they are recorded. Accounts have the names that `account import` gives them.
-        to_value, layout = csv_text if is_csv else str, RECORDED
+    layout, reading = RECORDED if is_recorded else PAYMENTS, Reading(is_csv, is_exact=is_recorded)
+    former = reading.former(text)
     ignored_texts = {name for name in TEXTS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
@@ -112,7 +109,8 @@ def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Pay
                 cells = cells[: len(COLUMNS)]
             if ignored_texts:
                 cells = [None if name in ignored_texts else cell for name, cell in zip(COLUMNS, cells, strict=True)]
-            payments.append(to_payment(len(payments) + 1, line, cells, to_amount, to_account, to_value))
+            payment = to_payment(len(payments) + 1, line, cells, reading)
+            payments.append(with_former(payment, cells, former) if former else payment)
         except ValueError as error:
             faults.append(Fault(line, str(error)))
     faults += check(payments)
@@ -156,42 +154,34 @@ def is_ascii(payment: Payment) -> bool:
     return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *[getattr(payment, name) for name in TEXTS])))
 
 
-def to_payment(
-    number: int,
-    line: int,
-    cells: Cells,
-    to_amount: Callable[[object], int],
-    to_account: Callable[[str], str],
-    to_value: Callable[[str], str],
-) -> Payment:
-    """`to_value` is for the ids of transfers and for texts. Raises ValueError: a cell has another type, or is not what its column says."""
+def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Payment:
+    """Raises ValueError: a cell has another type, or is not what its column says."""
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
-    meant = (to_account(source), to_account(target), to_value(tx_id))
+    meant = (reading.account(source), reading.account(target), reading.value(tx_id))
+    if reading.is_exact:  # its accounts have no second meaning
+        source, target = meant[:2]
     typed = None if meant == (source, target, tx_id) else Typed(source, target, tx_id)
-    texts = [to_value(to_text(name, "" if cell is None else cell)) for name, cell in zip(TEXTS, cells[4:], strict=True)]
-    return Payment(number, line, meant[0], meant[1], to_amount(cells[2]), meant[2], typed, *texts)
+    memo, reference, reverses = [
+        reading.value(to_text(name, "" if cell is None else cell)) for name, cell in zip(TEXTS, cells[4:], strict=True)
+    ]
+    amount = csv_amount(cells[2]) if reading.is_csv else json_amount(cells[2])
+    return Payment(number, line, *meant[:2], amount, meant[2], typed, memo, reference, reverses, reading.is_exact)
+
+
+def with_former(payment: Payment, cells: Cells, reading: Reading) -> Payment:
+    """Return the payment with its former reading, if that differs."""
+    try:
+        former = to_payment(payment.number, payment.line, cells, reading)
+    except ValueError:  # the file was refused, so nothing of it is on record
+        return payment
+    return payment if former == payment else attrs.evolve(payment, former=former)
 
 
 def to_text(column: str, cell: object) -> str:
     if not isinstance(cell, str):
         raise ValueError(f"{column}: must be text, not {json.dumps(cell)}")
     return cell
-
-
-def csv_id(cell: str) -> str:
-    """The account, id or text that was meant. Raises ValueError: its digits are lost."""
-    return csv_text(tidy(cell))
-
-
-def csv_text(cell: str) -> str:
-    """Exactly the text that `bankctl -o csv` wrote: it puts an apostrophe before one such as =1+1. Raises ValueError: its digits are lost."""
-    if "E+" in cell and _SHORTENED.fullmatch(cell):
-        raise ValueError(
-            f"{cell} is a number that a spreadsheet has shortened "
-            f"(format its column as text, and write the number again; if this is the text itself, write '{cell})"
-        )
-    return from_spreadsheet(cell)
 
 
 def csv_amount(cell: object) -> int:

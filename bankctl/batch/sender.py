@@ -6,19 +6,19 @@ A payment was made before if its log index is not newer than the log was before 
 the client repeats because an answer was lost does not look like an old one.
 """
 
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
 
 from bankctl.batch.payment import TEXTS
+from bankctl.batch.tally import IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, to_cells
 from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed, exit_code
+from bankctl.errors import OutOfTime
 from bankctl.outcomes import STATUS, WORDS, find_missing
 from bankd.client import Transfer, TransferRequest
-from bankd.errors import BankError, Code, Exit, OutcomeUnknown, Refusal, Unavailable
+from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
 CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
@@ -41,25 +41,8 @@ COLUMNS: Final = (
     Column("reverses", TEXT),
 )
 
-SEVERITY: Final = (  # from the best to the worst: what a batch ends with is the worst of its rows
-    Exit.OK,
-    Exit.REFUSED,
-    Exit.NOT_FOUND,
-    Exit.USAGE,
-    Exit.ID_CONFLICT,
-    Exit.UNAVAILABLE,
-    Exit.NOT_ALLOWED,
-    Exit.OUTCOME_UNKNOWN,
-    Exit.INTERNAL,
-)
-CONTINUES_AFTER: Final = frozenset(SEVERITY[: SEVERITY.index(Exit.UNAVAILABLE)])  # what the ledger said, row by row
-
-NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 DAY_CHARS: Final = 10  # of a time in RFC 3339
-IN_DOUBT: Final = Refusal(
-    Code.CANCELLED, "OUTCOME_UNKNOWN", "outcome unknown: interrupted before the answer", retryable=True
-)
 
 
 @attrs.frozen
@@ -74,15 +57,13 @@ class Prepared:
 class Sending:
     """Sends the rows and gives a result for each, in order. The fields hold once all are given."""
 
-    def __init__(self, context: CommandContext, prepared: Prepared) -> None:
-        self.worst = Exit.OK
-        self.interrupted = False
+    def __init__(self, context: CommandContext, prepared: Prepared, tally: Tally) -> None:
         self.refused = 0  # now or before
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the first of them was made
-        self._counts: Counter[str] = Counter()
         self._context = context
         self._prepared = prepared
+        self._tally = tally
         self._progress = context.printer.progress(len(prepared.requests))
 
     def results(self) -> Iterator[Row]:
@@ -91,11 +72,12 @@ class Sending:
             chunk = requests[start : start + CHUNK_ROWS]
             self._progress.show()
             done = self._send(chunk)
+            self._tally.add([(word_of(one, is_repeated=self._is_repeated(one)), one.error) for one in done])
             self._progress.advance(len(chunk))
             self._progress.hide()
             missing = self._find_missing(done)
             for number, transfer in enumerate(done, start + 1):
-                is_repeated = 0 < transfer.index <= self._prepared.last_index and transfer.status is not _UNKNOWN
+                is_repeated = self._is_repeated(transfer)
                 self._count(transfer, is_repeated=is_repeated)
                 yield row_of(number, transfer, missing.get(transfer.tx_id, ()), is_repeated=is_repeated)
             self._context.printer.flush()  # what is done must be printed before the next chunk may fail
@@ -103,29 +85,29 @@ class Sending:
     def _send(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
         if self._prepared.failure is not None:
             return unanswered(requests, self._prepared.failure)
-        if self.interrupted or self.worst not in CONTINUES_AFTER:
+        if not self._tally.may_send:
             return unanswered(requests, Unavailable(NOT_SENT))
         try:
             timeout_s = self._context.left_s() or CHUNK_S
-        except CommandFailed:
-            return unanswered(requests, Unavailable(NOT_SENT))
-        try:
+            self._tally.sending(len(requests))
             return self._context.bank.transfer_many(requests, batch_size=CHUNK_ROWS, timeout_s=timeout_s)
+        except OutOfTime:
+            return unanswered(requests, Unavailable(NOT_SENT))
         except KeyboardInterrupt:
-            self.interrupted = True
+            self._tally.is_interrupted = True
             return unanswered(requests, OutcomeUnknown(IN_DOUBT))
 
     def _find_missing(self, done: Sequence[Transfer]) -> Mapping[str, tuple[str, ...]]:
         try:
             return find_missing(self._context, done)
         except KeyboardInterrupt:  # the answers must be printed, and no more rows are sent
-            self.interrupted = True
+            self._tally.is_interrupted = True
             return {}
 
+    def _is_repeated(self, transfer: Transfer) -> bool:
+        return 0 < transfer.index <= self._prepared.last_index and transfer.status is not _UNKNOWN
+
     def _count(self, transfer: Transfer, *, is_repeated: bool) -> None:
-        code = exit_code(transfer.error) if transfer.error else Exit.OK
-        self.worst = max(self.worst, code, key=SEVERITY.index)
-        self._counts[word_of(transfer, is_repeated=is_repeated)] += 1
         if transfer.status is not TransferStatus.COMMITTED_OK:
             self.refused += transfer.status is not _UNKNOWN
         elif is_repeated:
@@ -135,11 +117,6 @@ class Sending:
     @property
     def rows(self) -> int:
         return len(self._prepared.requests)
-
-    def summary(self, how_to_go_on: str) -> str:
-        parts = ", ".join(f"{count} {word}" for word, count in self._counts.items())
-        again = "" if self.worst in CONTINUES_AFTER else f" ({how_to_go_on})"
-        return f"{self.rows} rows: {parts or 'nothing to do'}{again}"
 
 
 def unanswered(requests: Sequence[TransferRequest], error: BankError) -> list[Transfer]:
@@ -172,7 +149,7 @@ def row_of(number: int, transfer: Transfer, missing: Sequence[str], *, is_repeat
 def word_of(transfer: Transfer, *, is_repeated: bool) -> str:
     """The outcome in a few words."""
     if transfer.status is _UNKNOWN and transfer.error:
-        return transfer.error.reason.lower().replace("_", " ")
+        return error_words(transfer.error.reason)
     if not is_repeated:
         return WORDS[transfer.status]
     return "already paid" if transfer.status is TransferStatus.COMMITTED_OK else f"already {WORDS[transfer.status]}"

@@ -3,20 +3,23 @@
 All rows are checked first. Sending the same file again opens nothing twice, because the id of a request follows from its row.
 """
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
+
+import attrs
 
 from bankctl.batch.account_file import NewAccount, read_accounts
 from bankctl.batch.reader import BatchInvalid
-from bankctl.batch.sender import CONTINUES_AFTER, SEVERITY
+from bankctl.batch.tally import CONTINUES_AFTER, IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.batch import complain, form_of, invalid, read_file
-from bankctl.errors import CommandFailed, exit_code, interrupted
+from bankctl.errors import CommandFailed, OutOfTime, exit_code
+from bankctl.load_generator import for_each, run_tasks
 from bankctl.output import Listing
-from bankd.client import Account
-from bankd.errors import AccountExists, BankError, Exit
+from bankd.client import Account, BankClient
+from bankd.errors import AccountExists, AccountNotFound, BankError, Exit, OutcomeUnknown, Unavailable
 from bankd.units import format_money
 
 CHUNK_ROWS: Final = 1000  # opened side by side, then printed
@@ -31,7 +34,7 @@ COLUMNS: Final = (
     Column("repeated", YES_NO),  # this row opened it before, and nothing changed now; absent: it did not
     Column("error", TEXT),
 )
-Outcome = Account | BankError | None  # None: it was not sent
+Outcome = Account | BankError
 
 
 def import_accounts(
@@ -43,24 +46,19 @@ def import_accounts(
     except BatchInvalid as error:
         complain(context, file, error)
         raise CommandFailed(invalid(file, error)) from None
-    opening = Opening(context, accounts)
-    context.printer.listing(Listing("rows", COLUMNS, opening.results(), line_of))
+    tally = Tally(context, file, len(accounts), GO_ON)
+    context.printer.listing(Listing("rows", COLUMNS, Opening(context, accounts, tally).results(), line_of))
     context.printer.flush()
-    context.printer.note(opening.summary())
-    if opening.is_interrupted:
-        raise interrupted("some accounts may not be open yet", GO_ON, {"file": file})
-    return opening.worst
+    return tally.finish()
 
 
 class Opening:
-    """Opens accounts and gives a result for each, in order. The fields hold once all are given."""
+    """Opens accounts and gives a result for each, in order."""
 
-    def __init__(self, context: CommandContext, accounts: Sequence[NewAccount]) -> None:
-        self.worst = Exit.OK
-        self.is_interrupted = False
+    def __init__(self, context: CommandContext, accounts: Sequence[NewAccount], tally: Tally) -> None:
         self._context = context
         self._accounts = accounts
-        self._counts: Counter[str] = Counter()
+        self._tally = tally
         self._progress = context.printer.progress(len(accounts))
 
     def results(self) -> Iterator[Row]:
@@ -69,81 +67,87 @@ class Opening:
             chunk = self._accounts[start : start + CHUNK_ROWS]
             self._progress.show()
             outcomes = self._open(chunk)
+            rows = [row_of(start + place + 1, row, outcomes[place], last_index) for place, row in enumerate(chunk)]
+            errors = [outcome if isinstance(outcome, BankError) else None for outcome in outcomes]
+            self._tally.add([(str(row["status"]), error) for row, error in zip(rows, errors, strict=True)])
             self._progress.advance(len(chunk))
             self._progress.hide()
-            for number, (account, outcome) in enumerate(zip(chunk, outcomes, strict=True), start + 1):
-                yield self._row_of(number, account, outcome, last_index)
+            for row, shown in zip(chunk, rows, strict=True):
+                if shown["account"] != row.account:
+                    self._context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.former!r}")
+            yield from rows
             self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def _open(self, chunk: Sequence[NewAccount]) -> list[Outcome]:
-        outcomes: list[Outcome] = [None] * len(chunk)
-        if self.is_interrupted or self.worst not in CONTINUES_AFTER:
-            return outcomes
-        try:
-            self._open_side_by_side(chunk, outcomes)
-        except KeyboardInterrupt:
-            self.is_interrupted = True
-        except BaseExceptionGroup as group:  # Ctrl-C in the middle of a task
-            if not group.subgroup(KeyboardInterrupt):
-                raise
-            self.is_interrupted = True
+        outcomes: list[Outcome] = [Unavailable(NOT_SENT)] * len(chunk)
+        if self._tally.may_send:
+            self._tally.sending(len(chunk))
+            try:
+                run_tasks(lambda: self._open_side_by_side(chunk, outcomes))
+            except KeyboardInterrupt:
+                self._tally.is_interrupted = True
         return outcomes
 
-    def _open_side_by_side(self, chunk: Sequence[NewAccount], outcomes: list[Outcome]) -> None:
-        import trio
+    async def _open_side_by_side(self, chunk: Sequence[NewAccount], outcomes: list[Outcome]) -> None:
+        """Fill in `outcomes`. After a failure of the cluster no further row begins: each would wait as long again."""
+        has_failed = False
 
-        from bankctl.load_generator import for_each
-        from bankd.client import BankClient
+        async def open_one(place: int) -> None:
+            nonlocal has_failed
+            if has_failed:
+                return
+            try:
+                timeout_s = self._context.left_s() or LOOK_UP_S
+                outcomes[place] = OutcomeUnknown(IN_DOUBT)
+                outcomes[place] = await open_account(bank, chunk[place], timeout_s)
+            except OutOfTime:
+                has_failed = True
+            except BankError as error:
+                outcomes[place] = error
+                has_failed |= exit_code(error) not in CONTINUES_AFTER
 
-        timeout_s = self._context.left_s() or LOOK_UP_S
+        async with self._context.make_client(BankClient) as bank:
+            await for_each(range(len(chunk)), open_one)
 
-        async def open_all() -> None:
-            async with self._context.make_client(BankClient) as bank:
 
-                async def open_one(place: int) -> None:
-                    row = chunk[place]
-                    try:
-                        outcomes[place] = await bank.create_account(
-                            row.account,
-                            initial_balance=row.initial_balance,
-                            request_id=row.request_id,
-                            timeout_s=timeout_s,
-                        )
-                    except BankError as error:
-                        outcomes[place] = error
+async def open_account(bank: BankClient, row: NewAccount, timeout_s: float) -> Account:
+    """Open the account, unless this row opened one before under its former name: its money would exist twice.
 
-                await for_each(range(len(chunk)), open_one)
+    Raises BankError.
+    """
 
-        trio.run(open_all)
+    async def create(row: NewAccount) -> Account:
+        return await bank.create_account(
+            row.account, initial_balance=row.initial_balance, request_id=row.request_id, timeout_s=timeout_s
+        )
 
-    def _row_of(self, number: int, row: NewAccount, outcome: Outcome, last_index: int) -> Row:
-        # The index shows a repeat also where the answer does not: from a node of 0.1.0, and after a lost answer.
-        is_repeated = isinstance(outcome, Account) and (outcome.repeated or outcome.index <= last_index)
-        if isinstance(outcome, Account):
-            status = "already opened" if is_repeated else "opened"
-        elif isinstance(outcome, AccountExists):
-            status = "exists already, and was opened in another way"
-        else:
-            status = "not sent" if outcome is None else outcome.reason.lower().replace("_", " ")
-        if isinstance(outcome, BankError):
-            self.worst = max(self.worst, exit_code(outcome), key=SEVERITY.index)
-        self._counts[status] += 1
-        return {
-            "row": number,
-            "account": row.account,
-            "initial_balance": row.initial_balance,
-            "status": status,
-            "index": outcome.index if isinstance(outcome, Account) else None,
-            "repeated": is_repeated or None,
-            "error": outcome.reason if isinstance(outcome, BankError) else None,
-        }
+    if row.former:
+        with suppress(AccountNotFound, AccountExists):
+            # The account exists, so the request opens nothing. Its answer shows whether it was this request that did.
+            if (await bank.get_account(row.former, timeout_s=timeout_s)).initial_balance == row.initial_balance:
+                return await create(attrs.evolve(row, account=row.former))
+    return await create(row)
 
-    def summary(self) -> str:
-        parts = ", ".join(f"{count} {word}" for word, count in self._counts.items())
-        again = "" if self.worst in CONTINUES_AFTER else f" ({GO_ON})"
-        return f"{len(self._accounts)} rows: {parts or 'nothing to do'}{again}"
+
+def row_of(number: int, row: NewAccount, outcome: Outcome, last_index: int) -> Row:
+    known: Row = {"row": number, "account": row.account, "initial_balance": row.initial_balance}
+    if isinstance(outcome, AccountExists):
+        return {**known, "status": "exists already, and was opened in another way", "error": outcome.reason}
+    if isinstance(outcome, BankError):
+        error = None if outcome.reason == NOT_SENT.reason else outcome.reason
+        return {**known, "status": error_words(outcome.reason), "error": error}
+    # The index shows a repeat also where the answer does not: from a node of 0.1.0, and after a lost answer.
+    is_repeated = outcome.repeated or outcome.index <= last_index
+    status = "already opened" if is_repeated else "opened"
+    return {
+        **known,
+        "account": outcome.account,
+        "status": status,
+        "index": outcome.index,
+        "repeated": is_repeated or None,
+    }
 
 
 def line_of(row: Row) -> str:
-    index = f"  index {row['index']}" if row["index"] else ""
+    index = f"  index {row['index']}" if row.get("index") else ""
     return f"{row['row']}  {row['account']}  {format_money(int(str(row['initial_balance'])))}  {row['status']}{index}"

@@ -1,15 +1,15 @@
 """`account create`, `account show`, `account list`, `balance`."""
 
 from collections.abc import Iterator
+from time import time_ns
 from typing import TYPE_CHECKING, Final
 
 from bankctl.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
-from bankctl.command_context import CommandContext, Stopwatch, writing
+from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import usage
 from bankctl.output import Listing, Record
-from bankctl.periods import in_zone
+from bankctl.periods import nanoseconds
 from bankd.client import Account
-from bankd.client.arguments import moment
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import Exit
 from bankd.types import AtLeast, Linearizable, ReadMode
@@ -43,12 +43,12 @@ def create(context: CommandContext, *, account: str, initial: int) -> Exit:
     request_id = context.bank.make_tx_id()
     stopwatch = Stopwatch()
     ask = f"bankctl account show {account}"
-    with writing(f"opening {account}", ask=ask, metadata={"account": account, "client_tx_id": request_id}):
+    with context.writing(f"opening {account}", ask=ask, metadata={"account": account, "client_tx_id": request_id}):
         made = context.bank.create_account(
             account, initial_balance=initial, request_id=request_id, timeout_s=context.left_s()
         )
     text = f"{made.account}  {format_money(made.balance)}   opened   index {made.index}   {stopwatch}"
-    context.printer.record(Record(SHOWN, row_of(made), text))
+    context.conclude(Record(SHOWN, row_of(made), text))
     return Exit.OK
 
 
@@ -89,7 +89,7 @@ def balance(
 ) -> Exit:
     if at is not None and at_index is not None:
         raise usage("--at and --at-index name two balances", "give one of them")
-    before_ns = None if at is None else moment("time", in_zone(at, timezone))
+    before_ns = nanoseconds("--at", at, timezone)
     bank = context.bank
     stopwatch = Stopwatch()
     if at is None and at_index is None:
@@ -108,6 +108,10 @@ def balance(
         index = f"before {to_the_millisecond(before_ns)}, read at {index}"
     text = f"{account}  {format_money(found.balance)}   {index}  {how}  {stopwatch}"
     context.printer.record(Record(BALANCE, row, text))
+    if before_ns is not None and before_ns > time_ns():
+        context.printer.warn(
+            f"{to_the_millisecond(before_ns)} is in the future: this is the balance now, and it may change"
+        )
     return Exit.OK
 
 

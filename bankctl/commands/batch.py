@@ -10,12 +10,13 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from bankctl.batch.ids import ids_from_payments, requests_for
+from bankctl.batch.ids import former_payments, ids_from_payments, requests_for
 from bankctl.batch.payment import Payment
 from bankctl.batch.reader import FILE_BYTES_MAX, BatchInvalid, read_batch
-from bankctl.batch.sender import COLUMNS, DAY_CHARS, NOT_SENT, Prepared, Sending, line_of
+from bankctl.batch.sender import COLUMNS, DAY_CHARS, Prepared, Sending, line_of
+from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed, Failure, interrupted, usage
+from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
 from bankctl.output import Listing
 from bankd.client import TransferRequest
@@ -60,20 +61,14 @@ def batch(
     del content, payments  # as large as the requests that were made of them
     if dry_run:
         return dry.dry_run(context, requests, as_of, names_ids=names_ids)
-    sending = Sending(context, prepared)
-    try:
-        context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of))
-        context.printer.flush()
-    except KeyboardInterrupt:  # while printing: every row that was sent has its answer
-        raise interrupted("the batch was cut short", how_to_go_on(run)) from None
-    context.printer.note(sending.summary(how_to_go_on(run)))
+    tally = Tally(context, file, len(prepared.requests), how_to_go_on(run))
+    sending = Sending(context, prepared, tally)
+    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of))
+    context.printer.flush()
+    code = tally.finish()
     for advice in advices(sending, names_ids=names_ids, names_no_ids=names_no_ids):
         context.printer.note(advice)
-    if sending.interrupted and sending.worst is not Exit.OUTCOME_UNKNOWN:
-        raise interrupted("the batch was cut short", how_to_go_on(run))
-    if sending.interrupted:
-        raise interrupted("some rows were sent, and their outcome is unknown", how_to_go_on(run), {"file": file})
-    return sending.worst
+    return code
 
 
 def read_file(context: CommandContext, file: str) -> bytes:
@@ -113,7 +108,7 @@ def prepare(context: CommandContext, payments: Sequence[Payment], content: bytes
         failure = error
     except CommandFailed:  # the time is up
         failure = Unavailable(NOT_SENT)
-    ids = ids_from_payments(payments, run)
+    ids = ids_from_payments(former_payments(payments), run)
     requests = [
         TransferRequest(row.source, row.target, row.amount, row.tx_id or own_id, row.memo, row.reference, row.reverses)
         for row, own_id in zip(payments, ids, strict=True)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from bankctl.columns import INT, NUMBER, TEXT, YES_NO, Column, Row
 from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed, interrupted, usage
+from bankctl.errors import Reached, usage
 from bankctl.output import Format, Listing, Printer, Record
 from bankd.errors import Exit
 from bankd.types import BATCH_TRANSFERS_MAX
@@ -40,21 +40,14 @@ IN_FLIGHT_MIN: Final = 256
 
 
 def run(context: CommandContext, *, concurrency: int, batch: int, duration: float, accounts: int, verify: bool) -> Exit:
-    import trio
-
-    from bankctl.load_generator import Plan
+    from bankctl.load_generator import Plan, run_tasks
 
     if batch > BATCH_TRANSFERS_MAX:
         raise usage(f"--batch: a call holds at most {BATCH_TRANSFERS_MAX} transfers", "choose a smaller batch")
     if accounts < 2:
         raise usage("--accounts: a transfer needs two", "choose 2 or more")
     plan = Plan(token_hex(4), accounts, concurrency, batch, duration)
-    try:
-        return trio.run(within_time, context, plan, verify)
-    except BaseExceptionGroup as group:  # Ctrl-C while opening accounts or verifying comes out of nurseries
-        if group.subgroup(KeyboardInterrupt) is None:
-            raise
-        raise cut_short() from None
+    return run_tasks(lambda: within_time(context, plan, verify))
 
 
 async def within_time(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
@@ -80,6 +73,8 @@ async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
     async with client:
         load = Load(client, plan)
         printer.note(f"opening {plan.accounts} accounts, {plan.prefix}...")
+        left = f"the run was cut short, and its accounts {plan.prefix}... stay in the ledger"
+        context.reached = Reached(left, "calls in progress may have taken effect; a new run opens other accounts")
         await load.open_accounts()
         report.begin()
         total = await load.run(report.second)
@@ -89,12 +84,8 @@ async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
             verdict = await load.verify()
     report.end(total, verdict)
     if load.interrupted:
-        raise cut_short()
+        raise KeyboardInterrupt
     return Exit.UNHEALTHY if verdict is not None and not verdict.passed else Exit.OK
-
-
-def cut_short() -> CommandFailed:
-    return interrupted("the run was cut short", "calls in progress may have taken effect")
 
 
 class Report:

@@ -45,7 +45,7 @@ def add(context: CommandContext, *, name: str, replace: bool) -> Exit:
     target = attrs.evolve(target, **paths)
     contexts.save(attrs.evolve(saved, targets={**saved.targets, name: target}), context.environ)
     hint = "" if name == saved.in_use else f" (next: bankctl context use {name})"
-    context.printer.record(Record(COLUMNS, row(name, target, saved), f"context {name} is saved{hint}"))
+    context.conclude(Record(COLUMNS, row(name, target, saved), f"context {name} is saved{hint}"))
     return Exit.OK
 
 
@@ -55,7 +55,7 @@ def use(context: CommandContext, *, name: str) -> Exit:
     used = attrs.evolve(saved, in_use=name)
     contexts.save(used, context.environ)
     where = f": {','.join(target.endpoints)}" if target else ", which saves nothing"
-    context.printer.record(Record(COLUMNS, row(name, target, used), f"context {name} is in use{where}"))
+    context.conclude(Record(COLUMNS, row(name, target, used), f"context {name} is in use{where}"))
     if winning := [variable for variable in VARIABLES if context.environ.get(variable)]:
         context.printer.note(f"warning: the environment wins over every context, and has {', '.join(winning)}")
     return Exit.OK
@@ -78,7 +78,7 @@ def remove(context: CommandContext, *, name: str) -> Exit:
     left = Contexts(DEFAULT if was_in_use else saved.in_use, others)
     contexts.save(left, context.environ)
     then = f"; {DEFAULT} is in use" if was_in_use else ""
-    context.printer.record(Record(COLUMNS, row(name, target, left), f"context {name} is removed{then}"))
+    context.conclude(Record(COLUMNS, row(name, target, left), f"context {name} is removed{then}"))
     return Exit.OK
 
 

@@ -11,7 +11,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, SEVERITY, row_of
+from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, row_of
+from bankctl.batch.tally import SEVERITY
 from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code

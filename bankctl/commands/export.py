@@ -4,24 +4,20 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import Final
 
-import attrs
-
 from bankctl.columns import INT, TEXT, Column, Row
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
-from bankctl.errors import CommandFailed, failure_of, interrupted, usage
+from bankctl.errors import Reached, usage
 from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export
 from bankctl.output import Record
-from bankctl.periods import in_zone
+from bankctl.periods import period
 from bankd.client import Change, ChangesPage
-from bankd.client.arguments import moment
-from bankd.errors import BankError, Exit
+from bankd.errors import Exit
 from bankd.os_files import sync_file
 from bankd.types import ReadMode
 
 PAGE_ROWS: Final = 1000  # the most that one ListChanges answers
-GO_ON: Final = "run the same command again: it continues after the last complete line"
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 
 
@@ -37,24 +33,29 @@ def export(
     force: bool,
     read: ReadMode,
 ) -> Exit:
-    since_ns, until_ns = (moment("time", in_zone(one, timezone)) for one in (since, until))
+    since_ns, until_ns = period(since, until, timezone)
     if file == "-":
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
-    if until is not None and until_ns < since_ns:
-        raise usage("--until is before --since")
     source = Source(context, account, read)
     lines = Lines(CHANGES, form_of(file, format) == "csv")
     added = 0
-    hint = "name another file"
+    go_on = f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
+
+    def cut_short() -> Reached:
+        return Reached(f"the export was cut short after {added} changes", go_on)
+
     try:
         with open_for_export(file) as stream:
-            hint = GO_ON
             export_file = ExportFile(stream, lines, replace=force)
             source.check(export_file.first_line, lines)  # the last can be the same for both accounts of a transfer
             position = source.check(export_file.last_line, lines) or source.find(since_ns)
-            for changes in source.pages(position, None if until is None else until_ns):
+            if since is not None and export_file.last_line:
+                context.printer.warn(f"--since is ignored: {file} exists, and is continued after its last line")
+            for changes in source.pages(position, until_ns):
+                context.reached = context.reached or cut_short()
                 export_file.write(source.rows(changes))
                 added += len(changes)
+                context.reached = cut_short()
                 position = changes[-1].position if changes else position
             sync_file(stream.fileno())
     except NotContinuable as error:
@@ -62,13 +63,12 @@ def export(
     except BlockingIOError:
         raise usage(f"another bankctl exports to {file}", "wait for it") from None
     except OSError as error:
-        raise usage(f"{file} cannot be written: {error.strerror or error}", hint) from None
-    except KeyboardInterrupt:
-        raise interrupted(f"the export was cut short after {added} changes", GO_ON) from None
-    except BankError as error:
-        raise CommandFailed(attrs.evolve(failure_of(error), hint=GO_ON) if added else failure_of(error)) from None
+        message = f"{file} cannot be written: {error.strerror or error}"
+        if context.reached is None:
+            raise usage(message, "name another file") from None
+        raise usage(f"{message}; {context.reached.done}", f"make room, and {go_on}") from None
     row: Row = {"file": file, "added": added, "position": position}
-    context.printer.record(Record(DONE, row, f"{file}  {added} changes added   position {position}"))
+    context.conclude(Record(DONE, row, f"{file}  {added} changes added   position {position}"))
     return Exit.OK
 
 
@@ -91,7 +91,8 @@ class Source:
         if not line:
             return ""
         index, place = lines.place_of(line)
-        if lines.encode(self.rows(self._first_behind(f"{index}_{place - 1}"))) != line:
+        expected = lines.encode(self.rows(self._first_behind(f"{index}_{place - 1}")))
+        if expected.replace(b"'", b"") != line.replace(b"'", b""):  # earlier programs marked fewer texts in CSV
             raise NotContinuable(
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
                 "or was exported with another --account"

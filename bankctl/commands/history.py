@@ -11,9 +11,8 @@ from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.outcomes import STATUS, WORDS
 from bankctl.output import Listing, Record
-from bankctl.periods import in_zone, next_month
+from bankctl.periods import next_month, period
 from bankd.client import Account, Transfer, TransfersPage
-from bankd.client.arguments import moment
 from bankd.client.bank_operations import Conditions
 from bankd.errors import Code, Exit
 from bankd.types import ReadMode, TransferStatus
@@ -64,7 +63,7 @@ def history(
     limit: int | None,
     read: ReadMode,
 ) -> Exit:
-    since_ns, until_ns = moments(since, until, timezone)
+    since_ns, until_ns = period(since, until, timezone)
     found = pages(
         context,
         account,
@@ -78,15 +77,6 @@ def history(
     transfers = chain.from_iterable(page.transfers for page in found)
     context.printer.listing(Listing("transfers", HISTORY, map(row_of, islice(transfers, limit))))
     return Exit.OK
-
-
-def moments(since: datetime | None, until: datetime | None, timezone: tzinfo) -> tuple[int, int | None]:
-    """Both times in nanoseconds; None: no end. Raises CommandFailed (usage)."""
-    since_ns = moment("since", in_zone(since, timezone))
-    until_ns = None if until is None else moment("until", in_zone(until, timezone))
-    if until_ns is not None and until_ns < since_ns:
-        raise usage("--until is before --since", "exchange them")
-    return since_ns, until_ns
 
 
 def pages(context: CommandContext, account: str | None, **conditions: Unpack[Conditions]) -> Iterator[TransfersPage]:
@@ -139,19 +129,19 @@ def statement(
         flag = "--since" if since else "--until"
         raise usage(f"--month and {flag} name two periods", "give --since and --until, or --month alone")
     first, last = (since, until) if month is None else (month, next_month(month))
-    since_ns, until_ns = moments(first, last, timezone)
+    since_ns, until_ns = period(first, last, timezone)
     found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
     if until_ns is not None and found.created_ns >= until_ns:
         message = f"account {account} was opened on {to_the_millisecond(found.created_ns)}, after this period"
         raise CommandFailed(Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message))
-    period: Row = {"account": account, "since": since_ns, "until": until_ns}
+    whole: Row = {"account": account, "since": since_ns, "until": until_ns}
     end = "now" if until_ns is None else to_the_millisecond(until_ns)
     zone = "" if str(timezone) == "UTC" else f" (the period of {timezone}; all times are UTC)"
-    head = Record(PERIOD, period, f"{account}, from {to_the_millisecond(since_ns)} to {end}{zone}")
+    head = Record(PERIOD, whole, f"{account}, from {to_the_millisecond(since_ns)} to {end}{zone}")
     rows = lines(context, found, since_ns, until_ns, read)
     context.printer.listing(Listing("lines", STATEMENT, rows, head=head))
     if until_ns is not None and until_ns > time.time_ns():
-        context.printer.note("note: this period is not over, and more transfers may follow")
+        context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.OK
 
 

@@ -5,13 +5,14 @@ a node asks for confirmation, and refuses to remove the only node that still has
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from time import monotonic, sleep
 from typing import Final
 
 from bankctl.columns import INT, TEXT, YES_NO, Column, Row
-from bankctl.command_context import CommandContext, Stopwatch, writing
+from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.cluster import PAUSE_S, ask_nodes, node_named
-from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, usage
+from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, Reached, usage
 from bankctl.output import Record, one_line
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.commandline.terminal import MembershipProgress, NotConfirmed, confirm
@@ -49,7 +50,7 @@ def add_node(context: CommandContext, *, node: str, address: str, learner: bool,
     def change(watch: Watch, timeout_s: float) -> MembershipReport:
         return admin.add_node(node, address=address, learner=learner, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
 
-    return run_change(context, f"adding {node}", node, change)
+    return run_change(context, f"adding {node}", node, change, dry_run=dry_run)
 
 
 def promote(context: CommandContext, *, node: str) -> Exit:
@@ -79,7 +80,7 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
     def change(watch: Watch, timeout_s: float) -> MembershipReport:
         return admin.remove_node(node, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
 
-    return run_change(context, f"removing {node}", node, change)
+    return run_change(context, f"removing {node}", node, change, dry_run=dry_run)
 
 
 def replace_node(context: CommandContext, *, old: str, new: str | None, address: str, dry_run: bool, yes: bool) -> Exit:
@@ -110,7 +111,9 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
     def change(watch: Watch, timeout_s: float) -> MembershipReport:
         return admin.replace_node(old, new, address=address, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
 
-    return run_change(context, f"replacing {old}", new, change, go_on=add_it or GO_ON)
+    return run_change(
+        context, f"replacing {old}", new, change, dry_run=dry_run, go_on="; ".join(filter(None, (GO_ON, add_it)))
+    )
 
 
 def ask_user(context: CommandContext, what: str, node: str) -> None:
@@ -138,12 +141,22 @@ def is_seen(context: CommandContext, node: str) -> bool:
     return any(member.node_id == node and member.state != "dead" for member in known)
 
 
-def run_change(context: CommandContext, what: str, node: str, change: Change, *, go_on: str = GO_ON) -> Exit:
+def run_change(
+    context: CommandContext, what: str, node: str, change: Change, *, dry_run: bool = False, go_on: str = GO_ON
+) -> Exit:
     """Carry a change out, show its progress, and print the new members. `go_on`: the hint if it is interrupted."""
     stopwatch, progress = Stopwatch(), MembershipProgress(context.printer.progress, context.printer.note)
-    with writing(what, ask=f"bankctl cluster status; {go_on}", metadata={"node": node}):
+    ask, metadata = f"bankctl cluster status; {go_on}", {"node": node}
+
+    def watch(report: MembershipReport) -> None:
+        if not dry_run:
+            done = f"{what} has begun, and the last known members are {members_of(report)}"
+            context.reached = Reached(done, f"ask: {ask}", metadata)
+        progress.show(report)
+
+    with nullcontext() if dry_run else context.writing(what, ask=ask, metadata=metadata):
         try:
-            report = change(progress.show, context.left_s() or NO_END_S)
+            report = change(watch, context.left_s() or NO_END_S)
         finally:
             progress.hide()
     row: Row = {
@@ -154,15 +167,19 @@ def run_change(context: CommandContext, what: str, node: str, change: Change, *,
         "index": report.index,
         "done": report.is_done,
     }
-    context.printer.record(Record(MEMBERSHIP, row, sentence(node, report, str(stopwatch))))
+    show = context.printer.record if dry_run else context.conclude
+    show(Record(MEMBERSHIP, row, sentence(node, report, str(stopwatch))))
     return Exit.OK
 
 
+def members_of(report: MembershipReport) -> str:
+    return f"voters {names(report.voters)}" + (f"; learners {names(report.learners)}" if report.learners else "")
+
+
 def sentence(node: str, report: MembershipReport, took: str) -> str:
-    members = f"voters {names(report.voters)}" + (f"; learners {names(report.learners)}" if report.learners else "")
     size = len(report.voters)
     advice = " (an odd size is better)" if size % 2 == 0 else ""
-    whole = f"{members}; majority {quorum(report.voters)} of {size}{advice}"
+    whole = f"{members_of(report)}; majority {quorum(report.voters)} of {size}{advice}"
     if not report.is_done:
         return f"the members would be {whole}. Nothing was changed"
     role = "votes" if node in report.voters else "is a learner" if node in report.learners else "is removed"

@@ -24,7 +24,7 @@ import attrs
 from bankctl.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.commands.cluster import ask_nodes, node_named
-from bankctl.errors import CommandFailed, failure_of, interrupted, usage
+from bankctl.errors import CommandFailed, Reached, failure_of, usage
 from bankctl.output import Record, one_line
 from bankd.client.results import read_name
 from bankd.cluster_view import ClusterView, NodeView
@@ -71,13 +71,16 @@ TAKES_MAX: Final = 20  # askings: the largest take minutes on a slow disk
 PART_S: Final = 10.0  # to get one part, over as many connections as it takes: a node's restart fits in
 ROUNDS: Final = 2
 
+RUN_AGAIN: Final = "it is safe to run the command again"
 UNDER_WAY: Final = "TOOK_TOO_LONG"  # the reason of a node whose snapshot is not durable in time
 
 
 def trigger(context: CommandContext, *, node: str | None, stale: bool) -> Exit:
     source = sources(ask_nodes(context), node)[0]
     stopwatch = Stopwatch()
-    taken = take(context, source, 0 if stale else acknowledged_index(context))
+    at_least = 0 if stale else acknowledged_index(context)
+    context.reached = Reached(f"{source.name} was asked for a snapshot, and may still take it", RUN_AGAIN)
+    taken = take(context, source, at_least)
     read = read_word(stale)
     row: Row = {
         "node": source.name,
@@ -90,7 +93,7 @@ def trigger(context: CommandContext, *, node: str | None, stale: bool) -> Exit:
     }
     place = f"{source.name}  index {taken.index}  term {taken.term}"
     text = f"{place}  {byte_size(taken.size_bytes)}  {read}   {stopwatch}"
-    context.printer.record(Record(TAKEN, row, text))
+    context.conclude(Record(TAKEN, row, text))
     return Exit.OK
 
 
@@ -105,13 +108,13 @@ def save(
         refuse_target(Path(file), force)
     else:
         make_folder(Path(str(to_dir)))
-    try:
-        nodes = sources(ask_nodes(context), node)
-        at_least = 0 if stale else acknowledged_index(context)
-        saving = Saving(context, Path(str(file or to_dir)), at_least, in_folder=file is None, replace=force)
-        source, path, found = saving.run(nodes)
-    except KeyboardInterrupt:
-        raise interrupted(f"{file or to_dir} was not written", "no partial file is left") from None
+    context.reached = Reached(f"{file or to_dir} was not written", "no partial file is left")
+    if file is None:
+        context.reached = Reached(f"no backup was added to {to_dir}", "the next run keeps the files that are complete")
+    nodes = sources(ask_nodes(context), node)
+    at_least = 0 if stale else acknowledged_index(context)
+    saving = Saving(context, Path(str(file or to_dir)), at_least, in_folder=file is None, replace=force)
+    source, path, found = saving.run(nodes)
     file = str(path)
     where = f"{file}  index {found.header.index}  term {found.header.term}" if found.header else file
     text = f"{where}  {byte_size(found.size_bytes)}  from {source.name}  verified: {holdings(found)}"
@@ -119,7 +122,7 @@ def save(
     if warning:
         context.printer.note(f"warning: {warning}")
     row = {**row_of(file, found), "node": source.name, "read": read_word(stale), "warning": warning}
-    context.printer.record(Record(BACKUP, row, text))
+    context.conclude(Record(BACKUP, row, text))
     return Exit.OK
 
 

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from bankctl.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
-from bankctl.command_context import CommandContext, Stopwatch, writing
+from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.outcomes import STATUS, find_missing, outcome
 from bankctl.output import Record
@@ -76,7 +76,7 @@ def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], 
     context.printer.detail(f"transfer id {sent_id}")
     last_index = 0 if tx_id is None else index_before(context, sent_id)
     stopwatch = Stopwatch()
-    with writing(f"transfer {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
+    with context.writing(f"transfer {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
         done = send(sent_id)
         if done.error is not None and not isinstance(done.error, TransferRefused):
             raise done.error
@@ -86,7 +86,7 @@ def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], 
     text = f"{text_of(done)}   {stopwatch}"
     if is_repeated:
         text = f"{text_of(done)}   paid on {to_the_millisecond(done.time_ns)}, nothing moved now"
-    context.printer.record(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
+    context.conclude(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
     return Exit.OK
 
 

@@ -9,8 +9,8 @@ import pytest
 from bankctl.batch.ids import requests_for
 from bankctl.batch.reader import FILE_BYTES_MAX, read_batch
 from bankctl.batch.sender import CHUNK_ROWS
-from bankctl.columns import for_spreadsheet, from_spreadsheet
 from bankctl.lookups import ONE_BY_ONE_MAX
+from bankctl.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import AccountId, TxId
@@ -84,7 +84,13 @@ def test_ids_in_csv_stay_text_in_a_spreadsheet_and_are_read_back(ask, server):
         ("rent;=1+1;", "rent;'=1+1;"),
         ("=1;'+2;-3", "'=1;''+2;'-3"),
         ('a;"=1"', 'a;\'"=1"'),
-        ("a;'b;@c", "a;'b;@c"),
+        ("a;'b;@c", "a;'b;'@c"),
+        ("@A1+1", "'@A1+1"),
+        ("＠ann", "'＠ann"),
+        ("'@ann", "''@ann"),
+        ("@opening+1", "'@opening+1"),
+        ("ann@example.com", "ann@example.com"),
+        ("1.5E+15", "'1.5E+15"),
         ("'a", "'a"),
         ("", ""),
     ],

@@ -122,9 +122,8 @@ def test_ctrl_c_ends_a_bench_run_with_its_total(server):
 def test_ctrl_c_before_a_bench_run_begins_is_one_line(server):
     code, _, err = interrupted(server, "bench", "run", "--accounts", "2")
     assert code == 130
-    assert err.splitlines()[-1] == (
-        "error: INTERRUPTED: the run was cut short (calls in progress may have taken effect)"
-    )
+    assert err.startswith("error: INTERRUPTED: the run was cut short, and its accounts bench-")
+    assert err.count("\n") == 1
 
 
 @pytest.mark.parametrize(

@@ -37,13 +37,11 @@ def test_standard_descriptors_that_were_closed_are_given_to_nothing_else(tmp_pat
 @pytest.mark.parametrize(
     ("redirection", "why"), [("1>&-", "Bad file descriptor"), ("1>/dev/full", "No space left on device")]
 )
-def test_a_result_of_bankctl_that_cannot_be_written_is_one_line_and_10(redirection, why, words):
+def test_a_result_of_bankctl_that_cannot_be_written_is_one_line_and_2(redirection, why, words):
     end = ran(redirection, "-m", "bankctl", *words.split())
-    assert end.stderr.startswith(
-        f"error: OUTPUT_FAILED: the result could not be written: {why} (what the command changed"
-    )
+    assert end.stderr.startswith(f"error: OUTPUT_FAILED: the result could not be written: {why} (nothing was changed")
     assert end.stderr.count("\n") == 1
-    assert end.returncode == 10
+    assert end.returncode == 2
 
 
 @pytest.mark.parametrize("redirection", ["1>&-", "0<&-", "2>&-"])

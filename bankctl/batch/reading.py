@@ -1,0 +1,47 @@
+"""How the cells of a file become accounts, ids and texts. Pure.
+
+What people type is tidied: `ann ` is `ann`. What bankctl itself wrote is taken exactly, because `ann ` and `ann` can be
+two accounts.
+
+Each reading has a former one: that of the first builds of 0.2.0, which kept the apostrophe of `'@ann`, and tidied the
+accounts of every file. What they sent is on record in that form, and must not take effect again.
+"""
+
+import attrs
+
+from bankctl.batch.layout import tidy
+from bankctl.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
+from bankd.core.ledger.validation import SYSTEM_PREFIX
+
+
+@attrs.frozen
+class Reading:
+    is_csv: bool
+    is_exact: bool  # bankctl wrote the file
+    is_former: bool = False
+
+    def former(self, text: str) -> "Reading | None":
+        """Return the former reading of a file with this text, or None if it certainly gives the same."""
+        may_differ = self.is_exact or (self.is_csv and "'" in text and has_at_sign(text))
+        return attrs.evolve(self, is_former=True) if may_differ else None
+
+    def value(self, cell: str) -> str:
+        """Return the id of a transfer, or a text. Raises ValueError: a spreadsheet has shortened it."""
+        return self._unmarked(cell if self.is_exact else tidy(cell), formerly=self.is_former)
+
+    def account(self, cell: str) -> str:
+        """Return the id of an account. Raises ValueError: a spreadsheet has shortened it."""
+        cell = cell if self.is_exact and not self.is_former else tidy(cell)
+        name = self._unmarked(cell, formerly=self.is_former)
+        # No customer can be called @ann, so the apostrophe of '@ann is a part of the name.
+        return self._unmarked(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
+
+    def _unmarked(self, cell: str, *, formerly: bool) -> str:
+        if not self.is_csv:
+            return cell
+        if is_shortened(cell):
+            raise ValueError(
+                f"{cell} is a number that a spreadsheet has shortened "
+                f"(format its column as text, and write the number again; if this is the text itself, write '{cell})"
+            )
+        return from_spreadsheet(cell, formerly=formerly)

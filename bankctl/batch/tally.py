@@ -1,0 +1,95 @@
+"""Count the outcomes of a file's rows while they are sent, so that the command can always say how far it came.
+
+Invariant: each row is counted, in doubt, or not sent, and `CommandContext.reached` has these numbers.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+import attrs
+
+from bankctl.command_context import CommandContext
+from bankctl.errors import CommandFailed, Reached, exit_code, failure_of
+from bankd.errors import BankError, Code, Exit, Refusal
+
+SEVERITY: Final = (  # from the best to the worst: what a file ends with is the worst of its rows
+    Exit.OK,
+    Exit.REFUSED,
+    Exit.NOT_FOUND,
+    Exit.USAGE,
+    Exit.ID_CONFLICT,
+    Exit.UNAVAILABLE,
+    Exit.NOT_ALLOWED,
+    Exit.OUTCOME_UNKNOWN,
+    Exit.INTERNAL,
+)
+CONTINUES_AFTER: Final = frozenset(SEVERITY[: SEVERITY.index(Exit.UNAVAILABLE)])  # what the ledger said, row by row
+
+NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)
+IN_DOUBT: Final = Refusal(
+    Code.CANCELLED, "OUTCOME_UNKNOWN", "outcome unknown: interrupted before the answer", retryable=True
+)
+
+
+class Tally:
+    """The outcomes of the `rows` rows of a file. `go_on` says how to continue with it."""
+
+    def __init__(self, context: CommandContext, file: str, rows: int, go_on: str) -> None:
+        self.is_interrupted = False
+        self._context = context
+        self._file = file
+        self._rows = rows
+        self._go_on = go_on
+        self._counts: Counter[str] = Counter()
+        self._exit = Exit.OK
+        self._worst: BankError | None = None  # the first error with that exit code
+
+    @property
+    def may_send(self) -> bool:
+        """Whether further rows are sent: neither the user nor a failure has ended it."""
+        return not self.is_interrupted and self._exit in CONTINUES_AFTER
+
+    def sending(self, rows: int) -> None:
+        """The next so many rows are in doubt until they are added."""
+        self._publish(self._counts + Counter({error_words(IN_DOUBT.reason): rows}))
+
+    def add(self, outcomes: Iterable[tuple[str, BankError | None]]) -> None:
+        """Count the next rows, each with its outcome in a few words. Call it before the rows are printed."""
+        for words, error in outcomes:
+            self._counts[words] += 1
+            if error is not None and SEVERITY.index(code := exit_code(error)) > SEVERITY.index(self._exit):
+                self._exit, self._worst = code, error
+        self._publish(self._counts)
+
+    def finish(self) -> Exit:
+        """Print the summary, and return the exit code.
+
+        Raises:
+          KeyboardInterrupt: the sending was interrupted.
+          CommandFailed: it was cut short in another way, and no notes are printed that could say so.
+        """
+        printer, summary = self._context.printer, self._summary(self._counts)
+        if self.is_interrupted:
+            raise KeyboardInterrupt
+        if self._worst is None or self._exit in CONTINUES_AFTER:
+            printer.note(summary)
+        elif printer.takes_notes:
+            printer.note(f"{summary} ({self._go_on})")
+        else:
+            failure = attrs.evolve(failure_of(self._worst), hint="")
+            raise CommandFailed(Reached(summary, self._go_on).added_to(failure))
+        return self._exit
+
+    def _publish(self, counts: Counter[str]) -> None:
+        counts = counts + Counter({error_words(NOT_SENT.reason): self._rows - counts.total()})
+        in_doubt = {"file": self._file} if counts[error_words(IN_DOUBT.reason)] else {}
+        self._context.reached = Reached(self._summary(counts), self._go_on, in_doubt)
+
+    def _summary(self, counts: Counter[str]) -> str:
+        parts = ", ".join(f"{count} {words}" for words, count in counts.items())
+        return f"{self._rows} rows: {parts or 'nothing to do'}"
+
+
+def error_words(reason: str) -> str:
+    return reason.lower().replace("_", " ")

@@ -1,0 +1,73 @@
+"""Keep texts in CSV as they are when a spreadsheet opens the file, and read them back. Pure.
+
+A spreadsheet runs a cell that begins like a formula, and converts one that looks like a number or a date. An apostrophe
+in front prevents both. A text that has such an apostrophe already gets another one, so reading is the exact inverse.
+"""
+
+import re
+from typing import Final
+
+# The signs that begin a formula, some also in full width. The system's account @opening stays as scripts know it.
+_SIGNS: Final = r"[=+\-\t\r\uFF1D\uFF0B\uFF0D]"
+_CALCULATED: Final = rf"(?:{_SIGNS}|(?!@opening\Z)[@\uFF20])"
+_CALCULATED_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"  # an @ counted only before a parenthesis
+_FORMULA: Final = re.compile(rf"'*{_CALCULATED}")
+_FORMULA_FORMERLY: Final = re.compile(rf"'*{_CALCULATED_FORMERLY}")
+# Where `;` separates cells, what follows one is a cell of its own, whatever quotes are around the text.
+_NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_CALCULATED})")
+_MARKED_CELL: Final = re.compile(rf";'(?=['\"]*{_CALCULATED})")
+_MARKED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_CALCULATED_FORMERLY})")
+
+_SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
+# What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
+# 12:30, MAR1, true. Whole numbers of up to 11 digits stay as they are.
+_MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"
+_CONVERTED: Final = re.compile(
+    r"0[0-9]+|[0-9]{12,}|[0-9]*[.,][0-9]+(?:e[+-]?[0-9]+)?|[0-9]+e[+-]?[0-9]+"
+    r"|[0-9]{1,4}(?:[-/.:, ]{1,2}[0-9]{1,4}){1,3}(?: ?[ap]m)?"
+    rf"|{_MONTH}[-/., ]{{0,2}}[0-9]{{1,4}}(?:[-/., ]{{1,2}}[0-9]{{1,4}})?"
+    rf"|[0-9]{{1,4}}[-/., ]{{0,2}}{_MONTH}(?:[-/., ]{{0,2}}[0-9]{{1,4}})?|true|false",
+    re.ASCII | re.IGNORECASE,
+)
+
+
+def for_spreadsheet(text: str) -> str:
+    """Return the text with an apostrophe before each part that a spreadsheet would run as a formula.
+
+    A text such as 1E+15 gets one, too. Otherwise it would be read back as a number that has lost its digits.
+    """
+    needs_mark = is_shortened(text) or (text.startswith("'") and _is_converted(text))
+    text = _NEXT_CELL.sub(";'", text)
+    return f"'{text}" if needs_mark or _FORMULA.match(text) else text
+
+
+def exactly_for_spreadsheet(text: str) -> str:
+    """Do the same, also for a text that a spreadsheet would change into a number or a date."""
+    return f"'{text}" if _is_converted(text) else for_spreadsheet(text)
+
+
+def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
+    """Return the text without the apostrophes of the two functions above.
+
+    With `formerly` the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. The ids of
+    batch rows come from that reading, so it must never change.
+    """
+    if "'" not in cell:
+        return cell
+    formula, marked_cell = (_FORMULA_FORMERLY, _MARKED_CELL_FORMERLY) if formerly else (_FORMULA, _MARKED_CELL)
+    text = cell[1:] if cell.startswith("'") and (formula.match(cell) or _is_converted(cell)) else cell
+    return marked_cell.sub(";", text)
+
+
+def has_at_sign(text: str) -> bool:
+    """Return whether the text has the only sign for which the former reading differs."""
+    return "@" in text or "\N{FULLWIDTH COMMERCIAL AT}" in text
+
+
+def is_shortened(cell: str) -> bool:
+    """Return whether the cell looks like 1.23457E+11, which spreadsheets make of 123456789012."""
+    return "E+" in cell and _SHORTENED.fullmatch(cell) is not None
+
+
+def _is_converted(text: str) -> bool:
+    return _CONVERTED.fullmatch(text.lstrip("'")) is not None

@@ -1,0 +1,147 @@
+"""Copies of a bank, and files that the first builds of 0.2.0 sent: those read `'@ann` and `ann ` in another way."""
+
+import csv
+import json
+from hashlib import sha256
+from io import StringIO
+
+import pytest
+
+from bankd.client import SyncBankClient
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import Exit
+from tests.bankctl.harness import ask as ask_at
+from tests.client.fake_server import FakeServer
+
+SEND = "batch - --format csv"
+IMPORT = "account import - --format csv --ignore balance,created_at,created_index"
+EXPORTED = "tx_id,from,to,amount,status\n"
+
+
+@pytest.fixture
+def bank(server):
+    server.reads = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as client:
+        yield client
+
+
+def balances(bank):
+    return {one.account: one.balance for one in bank.list_accounts().accounts}
+
+
+def computed_id(lines, number):
+    """Return the id that the first builds gave to a row. `lines` has the values of all rows as they read them."""
+    content = "".join(sorted("\0".join(line) + "\n" for line in lines))
+    return f"batch-{sha256(content.encode()).hexdigest()[:32]}-{number}"
+
+
+@pytest.mark.parametrize("memo", ["'@ann", "''@ann", "a;'@b", "'＠ann"])
+def test_a_file_without_ids_that_was_sent_half_way_continues(ask, bank, memo):
+    lines = [("acct1", "acct2", amount, "", memo) for amount in ("100", "200")]
+    bank.transfer("acct1", "acct2", 100, tx_id=computed_id(lines, 1), memo=memo)
+    ran = ask(SEND, stdin=f"from,to,amount,memo\nacct1,acct2,1.00,{memo}\nacct1,acct2 ,2.00,{memo}\n".encode())
+    assert (ran.exit, ran.err) == (Exit.OK, "2 rows: 1 already paid, 1 committed\n")
+    assert bank.get_transfer_status(computed_id(lines, 2)).memo == memo.replace("'", "", 1)
+    assert balances(bank)["acct2"] == 300
+
+
+@pytest.mark.parametrize(
+    ("cell", "recorded"),
+    [("'@ann", "'@ann"), (" '@ann ", "'@ann"), (" '@ann ", " '@ann "), ("'@ann", " '@ann"), ("ann ", "ann")],
+)
+def test_an_id_is_found_as_any_earlier_program_has_recorded_it(ask, bank, cell, recorded):
+    bank.transfer("acct1", "acct2", 100, tx_id=recorded)
+    ran = ask(SEND, stdin=f"from,to,amount,tx_id\nacct1,acct2,1.00,{cell}\n".encode())
+    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 100)
+
+
+def test_a_row_that_one_program_was_refused_and_the_next_has_paid_is_not_paid_again(ask, bank):
+    bank.try_transfer("acct1", " acct2", 100, tx_id=" '@ann")
+    bank.transfer("acct1", "acct2", 100, tx_id="'@ann")
+    ran = ask(SEND, stdin=b"from,to,amount,tx_id\nacct1, acct2,1.00, '@ann\n")
+    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 100)
+
+
+def test_a_reversal_finds_the_transfer_under_its_former_id(ask, bank):
+    bank.transfer("acct1", "acct2", 100, tx_id="'@ann")
+    ran = ask(SEND, stdin=b"from,to,amount,reverses\nacct2,acct1,1.00,'@ann\n")
+    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 0)
+
+
+def test_an_account_keeps_the_apostrophe_before_its_at_sign(ask, bank):
+    assert ask("account import - --format csv", stdin=b"account\n'@ann\n").exit is Exit.OK
+    assert ask(SEND, stdin=b"from,to,amount\nacct1,'@ann,1.00\n").exit is Exit.OK
+    assert balances(bank)["'@ann"] == 100
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_memo_with_and_without_its_apostrophe_is_one_payment(ask, bank, order):
+    as_json = json.dumps({"from": "acct1", "to": "acct2", "amount": 100, "memo": "@ann"})
+    for form, content in [("csv", "from,to,amount,memo\nacct1,acct2,1.00,'@ann\n"), ("jsonl", as_json)][::order]:
+        assert ask(f"batch - --format {form}", stdin=content.encode()).exit is Exit.OK
+    assert balances(bank)["acct2"] == 100
+
+
+def test_a_file_that_was_sent_without_its_marked_memos_is_recognised(ask, bank):
+    content = b"from,to,amount,memo\nacct1,acct2,1.00,'@ann\n"
+    ask(f"{SEND} --ignore memo", stdin=content)
+    assert (ask(SEND, stdin=content).exit, balances(bank)["acct2"]) == (Exit.USAGE, 100)
+
+
+def test_an_export_with_an_unmarked_at_sign_is_continued(ask, bank, tmp_path):
+    file = tmp_path / "history.csv"
+    bank.transfer("acct1", "acct2", 1, memo="@ann")
+    ask(f"export {file}")
+    file.write_text(file.read_text().replace("'@ann", "@ann"))
+    bank.transfer("acct1", "acct2", 1, memo="@bob")
+    assert ask(f"export {file}").exit is Exit.OK
+    assert [row["memo"] for row in csv.DictReader(StringIO(file.read_text()))][-2:] == ["@ann", "'@bob"]
+
+
+# Copies
+
+NAMES = ["ann", "ann ", " ", "Zoe\u0308", "Zo\u00eb", "007", "'007", "1E+15", "'@ann", "''@ann", ' "a"', "a;@b", "=1"]
+
+
+@pytest.mark.parametrize("form", ["csv", "jsonl"])
+def test_a_copy_has_the_same_accounts_and_transfers_and_can_be_repeated(ask, bank, tmp_path, form):
+    for amount, name in enumerate(NAMES, 1):
+        bank.create_account(name, initial_balance=5)
+        bank.transfer("acct1", name, amount, tx_id=name, memo=name)
+    bank.transfer("acct1", "acct2", 1, tx_id="@ann", memo="@ann")
+    bank.create_account("total", initial_balance=sum(balances(bank).values()))
+    file = tmp_path / f"history.{form}"
+    ask(f"export {file}")
+    accounts = ask(f"account list -o {form}").out.encode()
+    with FakeServer() as other, SyncBankClient(other.address) as copy:
+        other.reads = CLUSTER_VERSION_NEWEST
+        for _ in range(2):
+            assert ask_at([other], IMPORT.replace("csv", form), stdin=accounts).exit is Exit.OK
+            assert ask_at([other], f"batch {file}").exit is Exit.OK
+            assert balances(copy) == balances(bank)
+        texts = [[(one.tx_id, one.memo) for one in client.iter_transfers()] for client in (bank, copy)]
+    assert texts[0] == texts[1]
+
+
+@pytest.mark.parametrize("name", ["ann", "acct2 "])
+def test_no_id_is_used_up_while_an_account_of_the_copy_is_missing(ask, bank, server, name):
+    ran = ask(SEND, stdin=f"{EXPORTED}t1,acct1,{name},1.00,COMMITTED_OK\n".encode())
+    assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
+    assert f"-:2: to: there is no account {name!r} (open the accounts first" in ran.err
+
+
+def test_a_copy_that_has_renamed_an_account_continues_and_makes_no_money_twice(ask, bank):
+    row = sha256(b"ann\x00500").hexdigest()[:32]
+    bank.create_account("ann", initial_balance=500, request_id=f"import-{row}")
+    bank.transfer("acct1", "ann", 100, tx_id="t1")
+    imported = ask(IMPORT, stdin=b"account,initial_balance,created_index\nann ,5.00,1\n")
+    assert "warning: an earlier bankctl has opened 'ann ' as 'ann'" in imported.err
+    paid = ask(SEND, stdin=f"{EXPORTED}t1,acct1,ann ,1.00,COMMITTED_OK\nt2,acct1,ann ,2.00,COMMITTED_OK\n".encode())
+    assert (imported.exit, paid.exit) == (Exit.OK, Exit.OK)
+    assert balances(bank) == {"acct1": 950, "acct2": 0, "ann": 800}
+
+
+def test_an_account_of_a_similar_name_that_was_opened_in_another_way_is_not_taken_for_the_row(ask, bank):
+    bank.create_account("ann", initial_balance=500)
+    assert ask(IMPORT, stdin=b"account,initial_balance,created_index\nann ,5.00,1\n").exit is Exit.OK
+    assert balances(bank)["ann "] == 500
