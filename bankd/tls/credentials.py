@@ -25,7 +25,7 @@ from typing import Final
 import attrs
 
 from bankd.errors import CertificateUnusable, TlsFailed
-from bankd.tls.chain import Certificate, find_first_expiry
+from bankd.tls.chain import Certificate, find_first_expiry, load_known_cas
 from bankd.tls.names import CertificateName
 from bankd.tls.session import TlsSession, require_node
 
@@ -106,6 +106,8 @@ class Credentials:
     def _check(self, dialing: SSLContext, accepting: SSLContext) -> CertificateName:
         """Do a handshake with ourselves, and return the name in our certificate."""
         path, owner = self._files.certificate, self._owner
+        if owner is None:  # The CA that signs clients need not be the one that signs nodes. Only a node can tell.
+            load_known_cas(accepting, path)
         try:
             acceptor = _do_handshake(dialing, accepting, verifies_acceptor=owner is not None)
         except TlsFailed as error:

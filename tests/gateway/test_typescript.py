@@ -13,6 +13,7 @@ from tests.gateway.calls import Bank
 from tests.gateway.node_js import PACKAGE, ROOT, make
 from tests.gateway.process import GatewayProcess
 from tests.gateway.secured import TOKENS
+from tests.tls.chains import Chain
 
 GENERATED = Path("clients/typescript/src/pb")
 RUN_SECONDS_MAX = 300
@@ -65,6 +66,26 @@ const { BankClient } = require('bank-cluster');
     console.log(error.name);
   }
   await bank.close();
+})();
+"""
+
+# For each host and file of CAs, prints whether a server with the certificate n1.pem is reached there. It has no service.
+CONNECT = """
+const { readFileSync } = require('fs');
+const { Server, ServerCredentials } = require('@grpc/grpc-js');
+const { BankClient } = require('bank-cluster');
+const [folder, ...tries] = process.argv.slice(1);
+const read = (name) => readFileSync(`${folder}/${name}`);
+const tls = ServerCredentials.createSsl(null, [{ cert_chain: read('n1.pem'), private_key: read('n1.key') }]);
+(async () => {
+  for (const [host, cas, timeoutMs] of tries.map((one) => one.split(' '))) {
+    const server = new Server();
+    const port = await new Promise((resolve) => server.bindAsync(`${host}:0`, tls, (error, port) => resolve(port)));
+    const bank = new BankClient(`${host}:${port}`, { tls: { ca: read(cas) }, timeoutMs: Number(timeoutMs) });
+    console.log(await bank.getBalance('a').catch((error) => error.code === 'UNIMPLEMENTED'));
+    await bank.close();
+    server.forceShutdown();
+  }
 })();
 """
 
@@ -161,6 +182,19 @@ def test_it_speaks_tls_and_sends_a_token(secured, tmp_path):
     (tmp_path / "certs").symlink_to(secured.ca.parent)
     printed = run_example("example_tls", tmp_path, secured.tls_address, BANK_TOKEN=TOKENS[Role.READER])
     assert f"frida {2**60}n" in printed.splitlines()
+
+
+@pytest.mark.usefixtures("typescript")
+def test_it_checks_an_ip_address_against_the_certificate_and_trusts_an_intermediate_ca(tmp_path):
+    """With --throw-deprecation an older Node.js refuses an IP address as the name of a server, as the newest does."""
+    chain = Chain(tmp_path)
+    chain.write()
+    chain.join("mid.pem", "mid")
+    (tmp_path / "other.pem").write_bytes(chain.sign("root", None, 900).certificate_pem)
+    reached = ["127.0.0.1 ca.pem 60000", "127.0.0.1 mid.pem 60000", "localhost mid.pem 60000"]
+    refused = ["127.0.0.2 ca.pem 400", "127.0.0.1 other.pem 400"]
+    printed = run("node", "--throw-deprecation", "-e", CONNECT, str(tmp_path), *reached, *refused)
+    assert printed.split() == ["true"] * len(reached) + ["false"] * len(refused)
 
 
 @pytest.mark.long

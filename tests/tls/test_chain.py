@@ -21,7 +21,7 @@ from bankd.node.encryption import Encryption
 from bankd.tls import chain as chain_module
 from bankd.tls.chain import SECONDS_PER_DAY, begin_handshake
 from bankd.tls.credentials import CertificateFiles, Credentials
-from tests.tls.certificates import Certificates, node
+from tests.tls.certificates import Certificates, client, node
 from tests.tls.chains import LAYOUTS, Chain
 from tests.tls.test_session import Pair, context
 
@@ -121,6 +121,22 @@ def test_every_port_sends_the_intermediate_ca_that_only_the_file_of_cas_has(tmp_
     dialer = begin_handshake(dialing, accepting(chain.write("n1", "root mid")))
     dialer.do_handshake()
     assert ("DNS", "localhost") in dialer.getpeercert()["subjectAltName"]
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_client_connects_with_the_cas_of_the_node(tmp_path, layout):
+    files = Chain(tmp_path).write(*LAYOUTS[layout])
+    pair = Pair(Credentials(CertificateFiles(files.ca)).dialing, of_node(files).accepting).run()
+    assert (pair.dialer.peer, pair.acceptor.established) == (node("n1"), True)
+
+
+def test_client_need_not_know_the_ca_that_signed_its_own_certificate(tmp_path):
+    chain, of_clients = Chain(tmp_path), Certificates(tmp_path, "clients")
+    files = chain.write()
+    with open(files.ca, "ab") as cas:
+        cas.write(of_clients.ca.read_bytes())
+    web = Credentials(attrs.evolve(of_clients.issue(client("web")), ca=chain.join("root.pem", "root")))
+    assert Pair(web.dialing, of_node(files).accepting).run().acceptor.peer == client("web")
 
 
 async def test_gateway_shows_the_expiry_of_its_ca_and_is_not_ready_after_it(tmp_path, monkeypatch, autojump_clock):

@@ -1,9 +1,10 @@
 /** Connections to the gateways, and single tries of calls on them. */
 
 import { fromBinary, toBinary, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
-import { Client, connectivityState, Metadata, status, type ChannelCredentials, type ServiceError } from '@grpc/grpc-js';
+import { Client, connectivityState, Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { Failure, readFailure } from './errors.js';
 import { isLoopback } from './options.js';
+import { secure, type Tls } from './tls.js';
 
 export interface Limits {
   readonly timeoutMs: number;
@@ -37,11 +38,12 @@ export class Gateway {
 
   constructor(
     readonly address: string,
-    credentials: ChannelCredentials,
+    tls: Tls,
   ) {
     // gRPC would use a proxy for this machine too, and a token may go there in plain text.
     const proxy = { 'grpc.enable_http_proxy': isLoopback(address) ? 0 : 1 };
-    this.#client = new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...proxy });
+    const [credentials, serverName] = secure(address, tls);
+    this.#client = new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...proxy, ...serverName });
   }
 
   close(): void {
@@ -145,8 +147,8 @@ export class Gateways {
   readonly #gateways: readonly Gateway[];
   #current: number;
 
-  constructor(addresses: readonly string[], credentials: ChannelCredentials) {
-    this.#gateways = addresses.map((address) => new Gateway(address, credentials));
+  constructor(addresses: readonly string[], tls: Tls) {
+    this.#gateways = addresses.map((address) => new Gateway(address, tls));
     this.count = addresses.length;
     this.#current = Math.floor(Math.random() * this.count);
   }

@@ -1,7 +1,7 @@
 /** What a client and its calls are made with, checked. */
 
-import { credentials, type ChannelCredentials } from '@grpc/grpc-js';
 import { shown, text, withFields, type Fields } from './arguments.js';
+import type { Tls } from './tls.js';
 
 export interface BankClientOptions {
   /** How long a call may take with all its tries, in milliseconds: 5000 without it. An election takes 1 to 2 seconds. */
@@ -58,16 +58,16 @@ export function parseSignal(signal: AbortSignal | undefined): AbortSignal | unde
 }
 
 /** Throws a TypeError where a token would be readable on the network. */
-export function parseCredentials(addresses: readonly string[], { tls = false, token }: BankClientOptions): ChannelCredentials {
+export function parseCredentials(addresses: readonly string[], { tls = false, token }: BankClientOptions): Tls {
   if (token !== undefined && typeof token !== 'string' && typeof token !== 'function') {
     throw new TypeError(`token must be a string, or a function that returns one, not ${typeof token}`);
   }
-  if (tls === true) return credentials.createSsl();
-  if (tls !== false) return credentials.createSsl(parseCa(withFields('tls', tls, { ca: false }).ca));
+  if (tls === true) return true;
+  if (tls !== false) return parseCa(withFields('tls', tls, { ca: false }).ca);
   if (token !== undefined && !addresses.every(isLoopback)) {
     throw new TypeError('a token is sent only with TLS, or to this machine: give tls: { ca }, the CA of the cluster');
   }
-  return credentials.createInsecure();
+  return false;
 }
 
 function parseCa(ca: string | Buffer): Buffer {
