@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 import tarfile
 from contextlib import contextmanager
 from functools import partial
@@ -10,7 +11,9 @@ from threading import Event, Thread
 
 import pytest
 
+from bankd.cli import main
 from bankd.client import SyncBankClient
+from bankd.config import load_config
 from bankd.errors import BankError, NotAllowed
 from tests.compatibility.write_data import DATA
 from tests.in_process.client import CLUSTER
@@ -145,6 +148,43 @@ def is_refused(client):
     return False
 
 
+def set_keys_to_accept_tls(file):
+    """Write the keys of the page below their headings, and add the headings that the file lacks."""
+    block = re.search(r"^```toml\n(.*?)^```", section_of(PAGE, "Accept TLS"), re.DOTALL | re.MULTILINE)[1]
+    text = file.read_text()
+    for section in block.replace("n1", file.stem).split("\n\n"):
+        heading = section.splitlines(keepends=True)[0]
+        text = text.replace(f"\n{heading}", f"\n{section}\n") if f"\n{heading}" in text else f"{text}{section}\n"
+    file.write_text(text)
+
+
+def test_every_edit_fits_a_file_of_bankd_init_and_leaves_its_gateway_alone(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for words in ("init n1.toml", "cert ca main", "cert node n1", "token add admin --role admin"):
+        assert main(words.split()) == 0
+    file = Path("n1.toml")
+    file.write_text(file.read_text().replace("#allow_remote_plaintext = false", "allow_remote_plaintext = true"))
+    comments = re.findall("^#.*", file.read_text(), re.MULTILINE)
+    set_keys_to_accept_tls(file)
+    for title, mode in (
+        ("Accept TLS", "accept"),
+        ("Connect the nodes with TLS", "dial"),
+        ("Require TLS and tokens", "require"),
+    ):
+        for edit in re.findall(r"^n1\$ (sed .*)", section_of(PAGE, title), re.MULTILINE):
+            subprocess.run(edit, shell=True, check=True)
+        assert main(["check", "n1.toml"]) == 0
+        config = load_config("n1.toml", environ={}, role=None).config
+        is_last = mode == "require"
+        assert (config.tls.mode, config.auth.required, config.listen.allow_remote_plaintext) == (
+            mode,
+            is_last,
+            not is_last,
+        )
+    assert config.gateway.allow_remote_plaintext
+    assert re.findall("^#.*", file.read_text(), re.MULTILINE) == comments
+
+
 def install_data(machines):
     """Give each machine a data directory that version 0.1.0 wrote, and the file that started it."""
     members = ", ".join(f'"{node}={machines.network.address(node)}"' for node in NODES)
@@ -173,10 +213,8 @@ def test_cluster_of_the_released_version_is_secured_while_clients_pay(machines):
     ca = machines.home() / "certs" / "ca.pem"
     with paying(connect(machines), "alice") as first:
         follow(machines, "Secure a running cluster")
-        lines = re.search(r"^```toml\n(.*?)^```", section_of(PAGE, "Accept TLS"), re.DOTALL | re.MULTILINE)[1]
         for node in NODES:
-            with (machines.home(node) / f"{node}.toml").open("a") as file:
-                file.write(lines.replace("n1", node))
+            set_keys_to_accept_tls(machines.home(node) / f"{node}.toml")
         follow_node_by_node(machines, "Accept TLS")
         follow(machines, "Change the clients")
     with paying(connect(machines, "admin.token", ca=ca), "alice") as second:
