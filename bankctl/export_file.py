@@ -59,10 +59,14 @@ class Lines:
 
     def place_of(self, line: bytes) -> tuple[int, int]:
         """Raises NotContinuable: it is no line of an export."""
-        index, _, place = self.position_of(line).partition("_")
+        index, _, place = without_suffix(self.position_of(line)).partition("_")
         if not (index.isdecimal() and place.isdecimal() and int(place)):
             raise NotContinuable("a line of it has no position")
         return int(index), int(place)
+
+
+def without_suffix(position: str) -> str:
+    return position.partition("-")[0]
 
 
 def _csv_lines(rows: Iterable[Sequence[str]]) -> bytes:

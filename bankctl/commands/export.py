@@ -9,7 +9,7 @@ from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
-from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export
+from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export, without_suffix
 from bankctl.output import Record
 from bankctl.periods import period
 from bankd.client import Change, ChangesPage
@@ -91,13 +91,19 @@ class Source:
         if not line:
             return ""
         index, place = lines.place_of(line)
-        expected = lines.encode(self.rows(self._first_behind(f"{index}_{place - 1}")))
+        found = [
+            change
+            for change in self._first_behind(f"{index}_{place - 1}")
+            if without_suffix(change.position) == f"{index}_{place}"
+        ]
+        # Either position may lack the suffix, if an earlier program wrote the line or runs the node.
+        expected = lines.encode([{**row, "position": lines.position_of(line)} for row in self.rows(found)])
         if expected.replace(b"'", b"") != line.replace(b"'", b""):  # earlier programs marked fewer texts in CSV
             raise NotContinuable(
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
                 "or was exported with another --account"
             )
-        return f"{index}_{place}"
+        return found[0].position
 
     def find(self, since_ns: int) -> str:
         """Return a position with all changes from this time on behind it, and no others."""

@@ -29,6 +29,7 @@ from bankd.types import (
     TxId,
 )
 from bankd.wire.commands import submit_transfers_request
+from bankd.wire.page_token import split_suffix
 from bankd.wire.protobuf import known, parse
 from bankd.wire.snapshot_codec import (
     decode_snapshot_part,
@@ -246,6 +247,7 @@ def decode_list_accounts(body: bytes) -> tuple[AccountsPage, LogIndex, int]:
 
 
 def encode_list_transfers(query: ListTransfers, page_token: str, mode: ReadMode) -> bytes:
+    page_token, suffix = split_suffix(page_token)
     return ledger_pb2.ListTransfersRequest(
         account=None if query.account is None else bank_pb2.AccountId(id=query.account),
         since_ns=query.since_ns,
@@ -256,6 +258,8 @@ def encode_list_transfers(query: ListTransfers, page_token: str, mode: ReadMode)
         newest_first=query.newest_first,
         limit=query.limit,
         page_token=page_token,
+        page_token_suffix=suffix,
+        with_suffix=True,
         read=encode_read_mode(mode),
     ).SerializeToString()
 
@@ -275,9 +279,12 @@ def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, in
 
 
 def encode_list_changes(after: str, account: str | None, limit: int, wait_ms: int, mode: ReadMode) -> bytes:
+    after, suffix = split_suffix(after)
     return ledger_pb2.ListChangesRequest(
         account=None if account is None else bank_pb2.AccountId(id=account),
         after=after,
+        after_suffix=suffix,
+        with_suffix=True,
         limit=limit,
         wait_ms=wait_ms,
         read=encode_read_mode(mode),

@@ -1,11 +1,19 @@
 """`watch`: every change of the bank, one line each."""
 
+import re
+
 import pytest
 
 from bankd.client import SyncBankClient
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit, Unavailable
 from tests.client.fake_server import NOT_LEADER
+
+
+def bare(text):
+    """Return a text without the suffix of the one position in it."""
+    before, after = re.split(r"-[a-z]{15}\b", text)
+    return before + after
 
 
 @pytest.fixture(autouse=True)
@@ -17,7 +25,7 @@ def paid(server, ask):
 
 def test_each_change_has_a_line_with_its_position(ask):
     ran = ask("watch --after 0 --limit 4")
-    assert [line.split("  ", 1)[1] for line in ran.lines] == [
+    assert [bare(line).split("  ", 1)[1] for line in ran.lines] == [
         "acct1 opened with 12.50  position 1_1",
         "acct2 opened with 0.00  position 2_1",
         "acct1 -> acct2  1.00  committed  id t1  position 3_1",
@@ -28,11 +36,12 @@ def test_each_change_has_a_line_with_its_position(ask):
 
 
 def test_a_program_stores_the_position_and_goes_on_there(ask):
-    first, second = (ask(f"watch --after {after} --limit 1 -o json").json for after in ("2", "3_1"))
-    assert [one["tx_id"] for one in (first, second)] == ["t1", "t2"]
-    assert first["position"] == "3_1"
-    ran = ask("watch --after 0 --limit 3 -o csv")
-    assert [line.split(",")[:1] + line.split(",")[2:7] for line in ran.lines] == [
+    first = ask("watch --after 2 --limit 1 -o json").json
+    assert (first["tx_id"], bare(first["position"])) == ("t1", "3_1")
+    for after in (first["position"], "3_1"):
+        assert ask(f"watch --after {after} --limit 1 -o json").json["tx_id"] == "t2"
+    head, *lines = ask("watch --after 0 --limit 3 -o csv").lines
+    assert [line.split(",")[:1] + line.split(",")[2:7] for line in (head, *map(bare, lines))] == [
         ["position", "change", "tx_id", "from", "to", "amount"],
         ["1_1", "account opened", "", "@opening", "acct1", "12.50"],
         ["2_1", "account opened", "", "@opening", "acct2", "0.00"],
@@ -49,7 +58,7 @@ def test_ctrl_c_ends_it_and_says_how_to_go_on(ask, server, monkeypatch):
     monkeypatch.setattr(SyncBankClient, "watch_pages", interrupted)
     ran = ask("watch --after 3")
     assert (ran.exit, len(ran.lines)) == (Exit.INTERRUPTED, 1)
-    assert ran.err == "to continue from here, add --after 4\n"
+    assert bare(ran.err) == "to continue from here, add --after 4\n"
 
 
 def test_it_waits_while_no_node_answers_and_says_so_once(ask, monkeypatch):
@@ -76,6 +85,7 @@ def test_the_time_limit_ends_it(ask):
     [
         ("watch nobody", Exit.NOT_FOUND, "'nobody' does not exist"),
         ("watch --after 1.5", Exit.USAGE, "it looks like 4182_3"),
+        (f"watch --after 3_1-{'b' * 15}", Exit.UNAVAILABLE, "belongs to another bank"),
         ("watch --after 99", Exit.UNAVAILABLE, "begin behind a position of this bank"),
     ],
 )

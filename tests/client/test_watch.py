@@ -10,7 +10,14 @@ from bankd.client import watch as module
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import AccountNotFound, BankError, Unavailable
 from tests.client.every_client import async_client, every_client
-from tests.client.fake_server import DropAfter, DropBefore, Refuse
+from tests.client.fake_server import Die, DropAfter, DropBefore, Refuse
+from tests.client.older_server import ServerWithoutSuffixes
+
+
+def bare(change_or_page):
+    """Return its position without the suffix, which it must have."""
+    position, _suffix = change_or_page.position.split("-")
+    return position
 
 
 @pytest.fixture(autouse=True)
@@ -26,11 +33,11 @@ def bank(server, monkeypatch):
 @every_client
 async def test_changes_are_opened_accounts_and_decided_transfers(client, server):
     page = await client.list_changes(after=0)
-    assert [change.position for change in page.changes] == ["1_1", "2_1", "3_1", "3_2", "3_3"]
+    assert [bare(change) for change in page.changes] == ["1_1", "2_1", "3_1", "3_2", "3_3"]
     opened, *_, refused = page.changes
     assert (opened.account.account, opened.account.balance, opened.transfer) == ("a", 1000, None)
     assert (refused.transfer.tx_id, refused.transfer.status.name) == ("t3000", "COMMITTED_INSUFFICIENT_FUNDS")
-    assert (page.position, page.more) == ("3", False)
+    assert (bare(page), page.more) == ("3", False)
     own = await client.list_changes("b", after="3_1")
     assert [(change.transfer.tx_id, change.transfer.balance) for change in own.changes] == [("t2", 3), ("t3000", 3)]
 
@@ -38,7 +45,7 @@ async def test_changes_are_opened_accounts_and_decided_transfers(client, server)
 @every_client
 async def test_without_a_position_a_page_says_where_the_log_ends(client, server):
     page = await client.list_changes()
-    assert (page.changes, page.position) == ((), "3")
+    assert (page.changes, bare(page)) == ((), "3")
 
 
 @every_client
@@ -53,10 +60,10 @@ def test_a_blocking_watch_goes_on_over_lost_connections_and_refusals(server, ban
     server.script(DropAfter(), DropBefore())
     with SyncBankClient(server.address) as client:
         watch = client.watch(after=0, on_error=errors.append)
-        seen = [change.position for change in islice(watch, 5)]
+        seen = [bare(change) for change in islice(watch, 5)]
         server.script(Refuse(), DropAfter())
         bank.open_account("c", 0)
-        seen.append(next(watch).position)
+        seen.append(bare(next(watch)))
         assert client.get_balance("a").balance == 997, "the client serves others meanwhile"
         watch.close()
     assert seen == ["1_1", "2_1", "3_1", "3_2", "3_3", "4_1"]
@@ -80,13 +87,13 @@ def test_the_first_call_fails_soon_and_later_ones_are_tried_again(server, bank):
         with pytest.raises(AccountNotFound):
             next(client.watch("nobody"))
         watch = client.watch(after="3_2", on_error=errors.append)
-        assert next(watch).position == "3_3"
+        assert bare(next(watch)) == "3_3"
         server.script(*[Refuse()] * 10_000)
         with pytest.raises(Unavailable):
             next(client.watch())
         server._script.clear()
         bank.open_account("c", 0)
-        assert next(watch).position == "4_1"
+        assert bare(next(watch)) == "4_1"
         watch.close()
 
 
@@ -94,7 +101,7 @@ def test_a_watch_ends_with_its_time_and_tells_no_error_of_its_end(server):
     errors = []
     with SyncBankClient(server.address) as client:
         watch = client.watch(after="3_2", duration_s=0.2, on_error=errors.append)
-        assert next(watch).position == "3_3"
+        assert bare(next(watch)) == "3_3"
         server.script(*[Refuse()] * 10_000)
         assert (list(watch), errors) == ([], [])
         with pytest.raises(TypeError, match="duration_s"):
@@ -105,8 +112,8 @@ def test_each_page_says_how_far_the_watch_has_looked(server, monkeypatch):
     monkeypatch.setattr(module, "WAIT_S", 0.01)
     with SyncBankClient(server.address) as client:
         first, *others = client.watch_pages("b", after="2", duration_s=0.1)
-    assert ([change.position for change in first.changes], first.position) == (["3_1", "3_2", "3_3"], "3")
-    assert {(page.changes, page.position) for page in others} == {((), "3")}
+    assert ([bare(change) for change in first.changes], bare(first)) == (["3_1", "3_2", "3_3"], "3")
+    assert {(page.changes, bare(page)) for page in others} == {((), "3")}
 
 
 @async_client
@@ -115,6 +122,22 @@ async def test_pages_come_as_changes_do(client, server):
         assert (await anext(pages)).changes == ()
         await client.transfer("a", "b", 5, tx_id="t5")
         page = await anext(pages)
-    assert ([change.transfer.tx_id for change in page.changes], page.position) == (["t5"], "4")
+    assert ([change.transfer.tx_id for change in page.changes], bare(page)) == (["t5"], "4")
     async with aclosing(client.watch_pages(after="3", duration_s=0)) as pages:
-        assert [page.position async for page in pages] == ["4"]
+        assert [bare(page) async for page in pages] == ["4"]
+
+
+def test_a_watch_and_a_history_go_on_at_a_node_that_knows_no_suffixes(server, bank):
+    with (
+        ServerWithoutSuffixes(bank, node_id="n2") as older,
+        SyncBankClient([server.address, older.address]) as client,
+    ):
+        watch = client.watch(after="3_2")
+        assert bare(next(watch)) == "3_3"
+        token = client.list_transfers(limit=2).next_page_token
+        assert "-" in token
+        server.script(Die())
+        bank.open_account("c", 0)
+        assert next(watch).position == "4_1"
+        assert [transfer.tx_id for transfer in client.list_transfers(page_token=token).transfers] == ["t3000"]
+        watch.close()
