@@ -163,6 +163,11 @@ def complain(reason: str, sentence: str) -> None:
     tell(f"error: {reason}: {sentence}\n")
 
 
+def warn_ignored(flag: str, why: str) -> None:
+    """Say that a flag or an argument has no effect. It is not refused, because scripts may pass it."""
+    tell(f"warning: {flag} is ignored: {why}\n")
+
+
 def suggestion(word: str, known: Collection[str]) -> str:
     """The words to add to an error, such as "; did you mean status?", or nothing."""
     from difflib import get_close_matches  # few commands need it

@@ -4,11 +4,11 @@ import argparse
 from collections.abc import Callable, Sequence
 from itertools import pairwise
 from math import nan
-from typing import ClassVar, Final, NoReturn
+from typing import Any, ClassVar, Final, NoReturn
 
 import attrs
 
-from bankd.commandline.output import suggestion
+from bankd.commandline.output import suggestion, warn_ignored
 from bankd.errors import Exit, NodeError
 
 WORD_SHOWN_MAX: Final = 40  # characters of what was typed, in a refusal
@@ -20,6 +20,20 @@ class UsageError(NodeError):
 
     reason: ClassVar[str] = "USAGE"
     exit_code: ClassVar[Exit] = Exit.USAGE
+
+
+class _Store(argparse.Action):
+    """Store the value of a flag. If the flag is repeated with another value, the last one counts, with a warning."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._is_given = False
+
+    def __call__(self, parser: object, namespace: argparse.Namespace, values: object, flag: str | None = None) -> None:
+        if self._is_given and (before := getattr(namespace, self.dest)) != values:
+            warn_ignored(f"{flag} {before}", f"{flag} takes one value, and {values} comes later")
+        self._is_given = True
+        setattr(namespace, self.dest, values)
 
 
 class Parser(argparse.ArgumentParser):
@@ -34,6 +48,7 @@ class Parser(argparse.ArgumentParser):
             add_help=False,
             allow_abbrev=False,
         )
+        self.register("action", None, _Store)
         self.arguments = self.add_argument_group("arguments")
         self.flags = self.add_argument_group("flags")
         self.flags.add_argument("-h", "--help", action="help", help="show this help")

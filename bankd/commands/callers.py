@@ -4,6 +4,7 @@ import argparse
 from pathlib import Path
 from typing import Final
 
+from bankd.commandline.output import warn_ignored
 from bankd.commandline.parser import Command, Parser, UsageError, whole
 from bankd.commands.options import declare_output
 
@@ -94,6 +95,7 @@ def declare_token(parser: Parser) -> None:
 def token(options: argparse.Namespace) -> int:
     from bankd.offline import tokens
 
+    warn_of_unused_flags(options)
     if options.action == "list":
         return tokens.show(options.file, as_table=options.output == "table")
     if options.name is None:
@@ -111,6 +113,26 @@ def token(options: argparse.Namespace) -> int:
         has_token=not options.no_token,
         token_file=options.token_file,
     )
+
+
+def warn_of_unused_flags(options: argparse.Namespace) -> None:
+    """The three actions of `bankd token` share one set of flags."""
+    if options.output == "json" and options.action != "list":
+        warn_ignored("-o json", "only list has a JSON form")
+    if options.action == "add":
+        return
+    of_add = {
+        "--role": options.role,
+        "--account": options.accounts,
+        "--prefix": options.prefixes,
+        "--token-file": options.token_file,
+        "--no-token": options.no_token,
+    }
+    effect = "list shows all callers" if options.action == "list" else "revoke removes the caller with all its rights"
+    for flag in filter(of_add.get, of_add):
+        warn_ignored(flag, f"it is for add, and {effect}")
+    if options.action == "list" and options.name is not None:
+        warn_ignored(f"the name {options.name}", effect)
 
 
 TOKEN: Final = Command(

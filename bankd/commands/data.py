@@ -4,9 +4,16 @@ import argparse
 from pathlib import Path
 from typing import Final
 
-from bankd.commandline.output import Output, require_stdout, show
+from bankd.commandline.output import Output, require_stdout, show, tell, warn_ignored
 from bankd.commandline.parser import Command, Parser, UsageError, whole
-from bankd.commands.options import declare_config, declare_output, load
+from bankd.commands.options import (
+    UNUSED_BY_NODES,
+    UNUSED_OFFLINE,
+    declare_config,
+    declare_output,
+    load,
+    warn_of_unused_overrides,
+)
 from bankd.config import Role
 from bankd.errors import FileUnusable
 
@@ -34,6 +41,8 @@ def check_history(options: argparse.Namespace) -> int:
     from bankd.simulator.history.witness import DRIFT_PPM_MAX
 
     require_stdout()
+    if options.drift is not None and options.checker == "search":
+        warn_ignored("--drift", "only the witness judges the age of reads (add --checker both)")
     try:
         with open(options.file, "rb") as file:
             records = list(read_history(file, options.file))
@@ -102,6 +111,8 @@ def inspect(options: argparse.Namespace) -> int:
 
     require_stdout()
     if options.what == "wal":
+        if options.first and options.last and options.first > options.last:
+            tell(f"warning: no entry is shown, because --from {options.first} is after --to {options.last}\n")
         return run_wal(options.path, Range(options.first, options.last), as_table=options.output == "table")
     for flag, value in (("--from", options.first), ("--to", options.last)):
         if value is not None:
@@ -130,6 +141,7 @@ def declare_restore(parser: Parser) -> None:
 
 def restore(options: argparse.Namespace) -> int:
     config = load(options, Role.NODE).config
+    warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
     from bankd.offline.restore import run
 
     return run(options.file, config, as_table=options.output == "table")
@@ -155,6 +167,11 @@ def declare_recover(parser: Parser) -> None:
 
 def recover(options: argparse.Namespace) -> int:
     config = load(options, Role.NODE).config
+    warn_of_unused_overrides(options, UNUSED_BY_NODES)
+    if any(override.partition("=")[0].strip() == "log.level" for override in options.overrides):
+        warn_ignored("--set log.level", "this command logs only errors")
+    if options.dry_run and options.yes:
+        warn_ignored("--yes", "--dry-run changes nothing")
     token = "" if options.token_file is None else read_token(options.token_file)
     from bankd.node.heap import tune_heap
     from bankd.offline.recover import run
@@ -193,6 +210,9 @@ def declare_force(parser: Parser) -> None:
 
 def force_new_cluster(options: argparse.Namespace) -> int:
     config = load(options, Role.NODE).config
+    warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
+    if options.dry_run and options.give_up is not None:
+        warn_ignored("--give-up", "--dry-run changes nothing")
     from bankd.offline.force_new_cluster import run
 
     return run(config, give_up=options.give_up, dry_run=options.dry_run)

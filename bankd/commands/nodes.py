@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.commandline.parser import Command, Parser, whole
-from bankd.commands.options import declare_config, load
+from bankd.commands.options import UNUSED_BY_GATEWAYS, UNUSED_BY_NODES, declare_config, load, warn_of_unused_overrides
 from bankd.config import Role
 from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
 
@@ -16,6 +16,7 @@ def serve(options: argparse.Namespace) -> int:
 
     tune_heap()
     config = load(options, Role.NODE).config
+    warn_of_unused_overrides(options, UNUSED_BY_NODES)
     from bankd.node.logging_setup import keep_stderr_from_blocking, reload_logging
     from bankd.node.serve import ServeNode, run
 
@@ -39,6 +40,7 @@ SERVE: Final = Command(
 
 def gateway(options: argparse.Namespace) -> int:
     config = load(options, Role.GATEWAY).config
+    warn_of_unused_overrides(options, UNUSED_BY_GATEWAYS)
     from bankd.gateway.serve import run
     from bankd.node.descriptors import raise_open_files_max
     from bankd.node.logging_setup import configure_logging, keep_stderr_from_blocking, reload_logging
@@ -72,6 +74,7 @@ def check(options: argparse.Namespace) -> int:
     try:
         loaded = load(options, None)
         config = loaded.config
+        warn_of_unused_overrides(options)
         if config.node.id:
             load_credentials(config)
             Access(config)

@@ -3,11 +3,21 @@
 import argparse
 import os
 from pathlib import Path
+from typing import Final
 
 import attrs
 
+from bankd.commandline.output import warn_ignored
 from bankd.commandline.parser import Parser
 from bankd.config import Config, LoadedConfig, Role, load_config
+
+# The beginnings of the keys that have no effect on a kind of command.
+UNUSED_BY_NODES: Final = ("gateway.listen", "gateway.endpoints", "gateway.http", "gateway.allow_remote_plaintext")
+UNUSED_BY_GATEWAYS: Final = (
+    *("node.", "listen.", "auth.", "raft.", "storage.", "gossip."),
+    *("cluster.bootstrap", "cluster.join", "limits.max_rate"),
+)
+UNUSED_OFFLINE: Final = ("raft.", "gossip.", "limits.", "log.", "storage.snapshot_every", "storage.min_free")
 
 
 def declare_config(parser: Parser) -> None:
@@ -25,6 +35,16 @@ def declare_config(parser: Parser) -> None:
 def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
     loaded = load_config(options.config, overrides=options.overrides, environ=os.environ, role=role)
     return attrs.evolve(loaded, config=with_full_data_dir(loaded.config))
+
+
+def warn_of_unused_overrides(options: argparse.Namespace, unused: tuple[str, ...] = ()) -> None:
+    """Warn of each `--set` that a later one replaces, or whose key begins with one of `unused`."""
+    keys = [override.partition("=")[0].strip() for override in options.overrides]
+    for number, (key, override) in enumerate(zip(keys, options.overrides, strict=True), start=1):
+        if key.startswith(unused):
+            warn_ignored(f"--set {override}", "this command does not use that key")
+        elif key in keys[number:] and override not in options.overrides[number:]:
+            warn_ignored(f"--set {override}", f"a later --set gives {key} another value")
 
 
 def with_full_data_dir(config: Config) -> Config:

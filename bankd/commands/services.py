@@ -8,7 +8,7 @@ from typing import Final
 
 from bankd.commandline.output import show
 from bankd.commandline.parser import Command, Parser, UsageError
-from bankd.commands.options import declare_config, load
+from bankd.commands.options import UNUSED_OFFLINE, declare_config, load, warn_of_unused_overrides
 from bankd.config import Role, load_config
 from bankd.errors import Exit
 
@@ -64,7 +64,9 @@ def healthcheck(options: argparse.Namespace) -> int:
     from bankd.offline.healthcheck import ask
 
     role = Role.GATEWAY if options.gateway else Role.NODE
-    works, answer = ask(load(options, role).config, role)
+    config = load(options, role).config
+    warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "storage."))
+    works, answer = ask(config, role)
     show(answer)
     return Exit.OK if works else Exit.UNHEALTHY
 

@@ -22,6 +22,7 @@ from typing import ClassVar, Final
 import attrs
 
 from bankd.client import SyncBankClient
+from bankd.commandline.output import warn_ignored
 from bankd.commandline.terminal import confirm
 from bankd.config import Config
 from bankd.core.ledger.core import Ledger
@@ -97,6 +98,8 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
         if dry_run:
             return Exit.OK
         name = survivor.identity.cluster
+        if give_up not in (None, name):
+            warn_ignored(f"--give-up {give_up}", f"this cluster is called {name}")
         if give_up != name:
             confirm(
                 f"\nThis ends cluster {name}. A new cluster begins with the data of {survivor.identity.node_id}.",
