@@ -1,6 +1,6 @@
 """Saved contexts: which cluster `bankctl` talks to, and as whom.
 
-They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600, and is refused if others can
+They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600, and is refused if all users can
 read it. Certificates and keys stay where they are: it has their paths.
 """
 
@@ -18,6 +18,7 @@ from bankd.errors import FileUnusable
 
 FILE: Final = Path("bankctl", "contexts.json")
 DEFAULT: Final = "default"  # always there: flags, variables and their defaults alone
+READ_ONLY_REMEDY: Final = "give it the mode 0400 or 0440; for a secret of Kubernetes, set defaultMode and fsGroup"
 IDENTITY: Final = frozenset({"certificate", "key", "token"})  # fields of a Target that say who you are
 
 
@@ -65,12 +66,16 @@ class Contexts:
 
 
 def open_private(path: str | Path) -> TextIO:
-    """Open a file that holds a secret. Raises OSError, or ValueError: others can read it, too."""
+    """Open a file that holds a secret. Its group may read it: that is how a pod gets the secrets of Kubernetes.
+
+    Raises OSError, or ValueError: users outside its group have access to it.
+    """
     file = open(path, encoding="utf-8")  # noqa: SIM115  # for the caller
     # Windows has access lists instead of modes, and reports every file as readable by all.
-    if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o077:
+    if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o007:
         file.close()
-        raise ValueError(f"{path} can be read by others (chmod 600 {path})")
+        remedy = f"chmod 600 {path}" if os.access(path, os.W_OK) else READ_ONLY_REMEDY
+        raise ValueError(f"{path} can be read by others ({remedy})")
     return file
 
 

@@ -137,7 +137,7 @@ def test_context_that_cannot_be_is_a_usage_error(line, error, at_home, file):
 @pytest.mark.parametrize(
     ("text", "mode", "error"),
     [
-        ("{}", 0o640, r"\S+ can be read by others \(chmod 600 \S+\) \(it may hold tokens\)"),
+        ("{}", 0o644, r"\S+ can be read by others \(chmod 600 \S+\) \(it may hold tokens\)"),
         ("{}", 0o600, r"\S+ is not a file of contexts \(correct it, or delete it and add the contexts again\)"),
         (f'{{"{TOKEN}', 0o600, r"\S+ is not a file of contexts \(correct it, .*"),
         ('{"in_use": "a", "contexts": {"a": {"endpoints": ["h:1"], "new": ""}}}', 0o600, r"\S+ is not a file of .*"),

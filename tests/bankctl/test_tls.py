@@ -32,16 +32,17 @@ def test_certificate_that_cannot_be_used_is_a_usage_error():
     assert "none.pem cannot be read: No such file or directory" in ran.err
 
 
-def test_token_comes_from_a_file_that_only_its_owner_reads(certificates, tmp_path):
+def test_token_comes_from_a_file_that_not_all_users_can_read(certificates, tmp_path):
     file = tmp_path / "token"
     file.write_text("bank_secret\n")
     with FakeServer() as server:
         server.bank.open_account("a", 1250)
         environ = {"BANKCTL_ENDPOINTS": server.address, "BANKCTL_TOKEN_FILE": str(file)}
-        file.chmod(0o640)
+        file.chmod(0o644)
         ran = bankctl("balance", "a", environ=environ)
         assert (ran.exit, server.tokens) == (Exit.USAGE, [])
         assert f"{file} can be read by others (chmod 600 {file})" in ran.err
-        file.chmod(0o600)
-        assert bankctl("balance", "a", environ=environ).exit is Exit.OK
-        assert server.tokens == [b"bank_secret"]
+        for mode in (0o600, 0o440, 0o640):  # The last two are those of secrets in a pod with fsGroup.
+            file.chmod(mode)
+            assert bankctl("balance", "a", environ=environ).exit is Exit.OK
+        assert server.tokens == [b"bank_secret"] * 3
