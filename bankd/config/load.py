@@ -254,6 +254,8 @@ def broken_toml(path: str, message: str, text: str) -> str:
     if found[2] is None:
         return f"{path}:{len(lines)} {found[1]} (the file is not TOML from here on)"
     line, column = int(found[2]), int(found[3])
+    if found[1].endswith(" twice") and (header := TABLE_LINE.match(lines[line - 1])):
+        return f"{path}:{line} [{header[1]}] is in the file twice (move these keys below the first one)"
     cause = lookalike(lines[line - 1][column - 1 :])
     return f"{path}:{line} column {column}: {found[1]}{cause} (the file is not TOML from here on)"
 

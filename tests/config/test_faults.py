@@ -129,6 +129,11 @@ def test_fault_names_its_line_its_key_and_what_would_be_right(tmp_path, added, f
     assert faults_of(tmp_path, f"{GOOD}{added}\n") == [fault]
 
 
+def test_section_that_is_added_a_second_time_is_refused_with_what_to_do(tmp_path):
+    said = "f.toml:10 [tls] is in the file twice (move these keys below the first one)"
+    assert faults_of(tmp_path, f"{GOOD}[tls]\n[tls]\nmode = 'accept'\n") == [said]
+
+
 BROKEN = [("[raft]\nheartbeat = ", 10), ("[raft]\nheartbeat = '1s'\nheartbeat = '2s'", 11), ("[raft", 9), ("x = [", 10)]
 
 
