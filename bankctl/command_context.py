@@ -15,7 +15,7 @@ from bankctl.contexts import Target
 from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, failure_of_ending, usage
 from bankctl.output import Host, Printer, Record
 from bankctl.parser import TOKEN_VARIABLE, Options
-from bankd.errors import BankError, Code, Exit, OutcomeUnknown
+from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
 
 if TYPE_CHECKING:
@@ -174,7 +174,7 @@ def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> 
 def read_token(path: str, host: Host) -> str:
     """Return the token in a file; "-" asks for it on a terminal, and otherwise reads a line of stdin.
 
-    Raises ValueError: there is none, or others can read the file, too.
+    Raises ValueError: there is none, or all users can read the file.
     """
     if path == "-":
         return parse_token(ask_token(host), "stdin")
@@ -245,6 +245,8 @@ class Explainer:
                 if self._bank.cluster.node_status(endpoint, timeout_s=ASK_S_MAX).leader_id:
                     return ""
                 trouble = "the nodes have no leader yet"
+            except NotAllowed as error:
+                trouble = f"this caller is refused ({error})"
             except BankError as error:
                 trouble = trouble or f"no node answers yet ({error})"
         return trouble

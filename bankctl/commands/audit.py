@@ -2,6 +2,9 @@
 
 The index comes from a linearizable read, so the audit covers every write that was acknowledged before it began.
 The audit fails if a node does not answer, because its state is unknown.
+
+A node that refuses the caller says nothing about the money. The command then ends with that refusal and no verdict,
+unless the other nodes have shown a fault.
 """
 
 from collections.abc import Sequence
@@ -16,7 +19,7 @@ from bankctl.commands.cluster import ask_nodes
 from bankctl.output import Listing, Record
 from bankd.client.sync_driver import in_threads
 from bankd.cluster_view import NodeView, why_not_counted, why_unreachable
-from bankd.errors import BankError, Exit
+from bankd.errors import BankError, Exit, NotAllowed
 from bankd.status import DigestReport
 
 AUDIT: Final = (
@@ -38,6 +41,7 @@ class Answer:
     node: NodeView
     report: DigestReport | None = None
     error: str = ""
+    cause: BankError | None = None
 
 
 def audit(context: CommandContext) -> Exit:
@@ -47,6 +51,10 @@ def audit(context: CommandContext) -> Exit:
     right = common_digest(answers)
     rows = [row_of(answer, right) for answer in answers]
     passed = all(row["result"] == "ok" for row in rows)
+    if not any("digest" in row and row["result"] != "ok" for row in rows):
+        for answer in answers:
+            if isinstance(answer.cause, NotAllowed):
+                raise answer.cause
     context.printer.listing(
         Listing("nodes", NODES, rows, head=verdict(context, view.latest_status.cluster, index, rows, passed))
     )
@@ -56,11 +64,12 @@ def audit(context: CommandContext) -> Exit:
 def ask(context: CommandContext, index: int, left_s: float | None, node: NodeView) -> Answer:
     """Return a node's digest right after `index`."""
     if node.status is None or node.outside:  # it cannot reach that index
-        return Answer(node, error=why_unreachable(node) if node.status is None else why_not_counted(node))
+        why = why_unreachable(node) if node.status is None else why_not_counted(node)
+        return Answer(node, error=why, cause=node.error)
     try:
         return Answer(node, context.bank.cluster.digest(index, endpoint=node.endpoint, timeout_s=left_s))
     except BankError as error:
-        return Answer(node, error=str(error))
+        return Answer(node, error=str(error), cause=error)
 
 
 def common_digest(answers: Sequence[Answer]) -> bytes | None:

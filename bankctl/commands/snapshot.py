@@ -28,7 +28,7 @@ from bankctl.errors import CommandFailed, Reached, failure_of, usage
 from bankctl.output import Record, one_line
 from bankd.client.results import read_name
 from bankd.cluster_view import ClusterView, NodeView
-from bankd.errors import BankError, Code, Exit, FileUnusable, Refusal
+from bankd.errors import BankError, Code, Exit, FileUnusable, NotAllowed, Refusal
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, Stale
 from bankd.units import byte_size
@@ -234,6 +234,8 @@ class Saving:
             try:
                 return source, *(self._add_from(source) if self.in_folder else self._save_from(source))
             except BankError as error:
+                if isinstance(error, NotAllowed):  # This node would refuse again. Another may have newer callers.
+                    left = [node for node in left if node is not source]
                 if not left:
                     raise
                 self.context.printer.note(f"{source.name}: {error}; starting again with {left[0].name}")
