@@ -29,6 +29,7 @@ class Kind:
     cell: Callable[[Any], str]
     csv: Callable[[Any], str] | None = None
     right: bool = False  # aligned right in a table
+    brief: Callable[[str], str] | None = None  # shortens a cell where a terminal is too narrow for the table
 
 
 @attrs.frozen

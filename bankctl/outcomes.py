@@ -25,7 +25,9 @@ WORDS: Final[Mapping[TransferStatus, str]] = {
     TransferStatus.COMMITTED_INVALID_REVERSAL: "refused: invalid reversal",
 }
 # The names of statuses are for programs: there a refusal, which is recorded too, begins with COMMITTED.
-STATUS: Final = Kind(json=str, cell=lambda name: WORDS[TransferStatus[name]], csv=str)
+STATUS: Final = Kind(
+    json=str, cell=lambda name: WORDS[TransferStatus[name]], csv=str, brief=lambda cell: cell.partition(":")[0]
+)
 
 LOOK_S: Final = 1.0  # for each account: the refusal stands, and is printed without the name if this takes longer
 

@@ -236,9 +236,8 @@ class Printer:
         columns = [column for column in every_column if column.in_table]
         room = self.columns if self.host.stdout.isatty() else inf
         lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), room)
-        self._line(styled(next(lines), BOLD, self.colored(self.host.stdout)))
-        for line in lines:
-            self._line(line)
+        for line, has_headings in lines:
+            self._line(styled(line, BOLD, has_headings and self.colored(self.host.stdout)))
 
 
 def dump(value: object, stream: TextIO) -> str:

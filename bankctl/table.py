@@ -1,9 +1,11 @@
 """Lay out the cells of a table for a terminal."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import compress, islice
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate, chain, islice
 from typing import Final
 from unicodedata import combining, east_asian_width
+
+import attrs
 
 from bankctl.columns import Column, Row
 
@@ -13,31 +15,83 @@ GAP: Final = "  "
 Shown = tuple[Row, list[str]]  # a row and its cells
 
 
-def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -> Iterator[str]:
-    """Yield the headings, and then the rows. If the first block is wider than `room`, the columns that are `aside` stand below each row."""
-    headings = [column.heading for column in columns]
-    widths = [width(heading) for heading in headings]
+@attrs.frozen
+class Arrangement:
+    """Which columns stay in the table, by their places. The others stand below each row, as does a cell that was shortened."""
+
+    columns: Sequence[Column]
+    widths: Mapping[int, int]  # of the columns that stay
+    is_brief: bool = False  # cells are shortened where their kind has a brief form
+
+    @property
+    def total(self) -> int:
+        return sum(self.widths.values()) + len(GAP) * (len(self.widths) - 1)
+
+    def widened(self, block: Sequence[Shown]) -> "Arrangement":
+        widths = {
+            place: max([before, *(width(self._shown(place, cells[place])) for _, cells in block)])
+            for place, before in self.widths.items()
+        }
+        return attrs.evolve(self, widths=widths)
+
+    def line(self, cells: Sequence[str]) -> str:
+        shown = [self._shown(place, cells[place]) for place in self.widths]
+        return aligned([self.columns[place] for place in self.widths], shown, [*self.widths.values()])
+
+    def below(self, row: Row, cells: Sequence[str]) -> list[str]:
+        """Return the named cells that the line of a row lacks."""
+        return [
+            f"{column.heading.lower()}: {_quoted(cell) if column.kind.brief is None else cell}"
+            for place, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
+            if row.get(column.key) is not None and (place not in self.widths or self._shown(place, cell) != cell)
+        ]
+
+    def _shown(self, place: int, cell: str) -> str:
+        brief = self.columns[place].kind.brief
+        return brief(cell) if brief and self.is_brief else cell
+
+
+def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -> Iterator[tuple[str, bool]]:
+    """Yield the lines of a table, none wider than `room`, each with whether it has the headings.
+
+    If a later block no longer fits, the table is arranged again, under new headings.
+    """
     blocks = _in_blocks(rows, TABLE_BLOCK_ROWS)
-    block = next(blocks, [])
-    _widen(widths, block)
-    fits = sum(widths) + len(GAP) * (len(widths) - 1) <= room
-    stays = [fits or not column.aside for column in columns]
-
-    def line(cells: list[str]) -> str:
-        return aligned([*compress(columns, stays)], [*compress(cells, stays)], [*compress(widths, stays)])
-
-    yield line(headings)
-    while block:
+    table = None
+    for block in chain([next(blocks, [])], blocks):
+        table = table and table.widened(block)
+        if table is None or table.total > room:
+            table = arranged(columns, block, room)
+            yield table.line([column.heading for column in columns]), True
         for row, cells in block:
-            yield line(cells)
-            named = [
-                f"{column.heading.lower()}: {_quoted(cell)}"
-                for column, cell, has_stayed in zip(columns, cells, stays, strict=True)
-                if not has_stayed and row.get(column.key) is not None
-            ]
-            yield from [GAP + some for some in filled(named, room - len(GAP))]
-        block = next(blocks, [])
-        _widen(widths, block)
+            yield table.line(cells), False
+            parts = chain.from_iterable(_broken(part, room - len(GAP)) for part in table.below(row, cells))
+            yield from ((GAP + some, False) for some in filled(parts, room - len(GAP)))
+
+
+def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> Arrangement:
+    """Return the first arrangement that fits.
+
+    First the columns that are `aside` leave the table, and then cells are shortened. After that one column leaves at a
+    time: empty ones, the widest texts, the widest numbers, and the first column last.
+    """
+
+    def with_only(places: Iterable[int], *, is_brief: bool = False) -> Arrangement:
+        return Arrangement(columns, {place: width(columns[place].heading) for place in places}, is_brief).widened(block)
+
+    def rank(place: int) -> tuple[bool, bool, bool, int]:
+        is_empty = all(row.get(columns[place].key) is None for row, _ in block)
+        return is_empty, place > 0, not columns[place].kind.right, table.widths[place]
+
+    table = with_only(range(len(columns)))
+    if table.total > room:
+        table = with_only(place for place, column in enumerate(columns) if not column.aside)
+    if table.total > room:
+        table = with_only(table.widths, is_brief=True)
+    while table.total > room and table.widths:
+        leaving = max(table.widths, key=rank)
+        table = attrs.evolve(table, widths={place: size for place, size in table.widths.items() if place != leaving})
+    return table
 
 
 def filled(parts: Iterable[str], room: float) -> Iterator[str]:
@@ -73,9 +127,14 @@ def _quoted(cell: str) -> str:
     return '"' + cell.replace('"', '""') + '"' if '"' in cell or cell.split() != [cell] else cell
 
 
-def _widen(widths: list[int], block: list[Shown]) -> None:
-    for _, cells in block:
-        widths[:] = map(max, widths, map(width, cells))
+def _broken(part: str, room: float) -> Iterator[str]:
+    """Yield the part in pieces that fit, cut after a space where there is one in the second half of a piece."""
+    while len(part) > 1 and width(part) > room:
+        fitting = max(1, sum(used <= room for used in accumulate(map(width, part))))
+        end = part.rfind(" ", fitting // 2, fitting) + 1 or fitting
+        yield part[:end]
+        part = part[end:]
+    yield part
 
 
 def _in_blocks(rows: Iterable[Shown], size: int) -> Iterator[list[Shown]]:

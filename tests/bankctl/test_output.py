@@ -5,13 +5,14 @@ from io import BytesIO, StringIO
 
 import pytest
 
-from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old
+from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old, to_cells
 from bankctl.errors import Failure
 from bankctl.output import Format, Host, Listing, Printer, Record
-from bankctl.table import TABLE_BLOCK_ROWS
+from bankctl.table import TABLE_BLOCK_ROWS, width
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit
 from bankd.types import AGE_UNKNOWN_MS
-from tests.bankctl.harness import Terminal
+from tests.bankctl.harness import Terminal, bankctl
 
 COLUMNS = (
     Column("name", TEXT),
@@ -192,3 +193,27 @@ def test_one_thing_has_the_same_forms():
 
 def test_an_age_that_a_node_does_not_know_is_no_number():
     assert [how_old(age_ms) for age_ms in (7, AGE_UNKNOWN_MS)] == ["7 ms old", "of unknown age"]
+
+
+@pytest.mark.parametrize("room", [20, 40, 60, 80, 120])
+def test_no_line_of_a_table_is_wider_than_the_terminal_and_no_cell_is_lost(room):
+    long = {**FULL, "name": "账户 " * 30 + "x" * 128}
+    rows = [*[BARE] * TABLE_BLOCK_ROWS, FULL, long]
+    stdout = Terminal()
+    Printer(Host(BytesIO(), stdout, StringIO(), {"NO_COLOR": "1", "COLUMNS": str(room)})).listing(
+        Listing("", COLUMNS, rows)
+    )
+    assert max(map(width, stdout.getvalue().splitlines())) <= room
+    squeezed = "".join(stdout.getvalue().split())
+    assert [cell for cell in to_cells(COLUMNS[:-1], long) if cell.replace(" ", "") not in squeezed] == []
+
+
+def test_in_80_columns_a_refusal_is_one_word_with_its_cause_below(server):
+    server.reads = CLUSTER_VERSION_NEWEST
+    environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1", "COLUMNS": "80"}
+    bankctl("transfer", "acct1", "acct2", "9000.00", "--tx-id", "t", environ=environ)
+    assert bankctl("history", "acct1", environ=environ, terminal=True).lines == [
+        "TIME                      FROM   TO      AMOUNT  STATUS   BALANCE",
+        "2023-11-14T22:13:23.000Z  acct1  acct2  9000.00  refused    12.50",
+        "  tx id: t  status: refused: insufficient funds  index: 3",
+    ]
