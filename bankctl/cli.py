@@ -14,6 +14,7 @@ from bankctl.columns import TEXT, Column
 from bankctl.command_context import CommandContext
 from bankctl.command_table import COMPLETE, GRAMMAR
 from bankctl.errors import ENDINGS, failure_of_ending
+from bankctl.ignored_flags import ignored_flags
 from bankctl.output import Format, Host, Printer, Record
 from bankctl.parser import HelpRequest, Invocation, parse, wants_json
 from bankctl.signals import EndSignals, die_of
@@ -62,6 +63,8 @@ def run(argv: Sequence[str], host: Host) -> Exit:
         printer = Printer(host, Format(options.output), options.color, options.quiet, options.verbose)
         for name in asked.empty:
             printer.note(f"{name} is empty, which counts as not set")
+        for sentence in ignored_flags(asked):
+            printer.warn(sentence)
         context = CommandContext(options, printer)
         return execute(asked, context)
     except ENDINGS as error:

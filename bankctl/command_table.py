@@ -47,11 +47,14 @@ GLOBAL_FLAGS: Final = (
     Flag("--timeout", "time limit of the whole command, such as 500ms or 2s", "TIME", parse_duration, env="BANKCTL_TIMEOUT"),
     Flag("--output", OUTPUT_SUMMARY, "FORMAT", one_of(FORMATS), default="text", offers=FORMATS, short="-o", env="BANKCTL_OUTPUT"),
     Flag("--color", "auto, always or never", "WHEN", one_of(COLORS), "auto", COLORS, env="BANKCTL_COLOR"),
-    Flag("--quiet", "print no progress and no notes", short="-q"),
+    Flag("--quiet", "print no progress and no notes, only warnings and errors", short="-q"),
     Flag("--verbose", "print more details", short="-v"),
     Flag("--help", "show this help", short="-h"),
     Flag("--version", "show the version of bankctl", short="-V"),
 )  # fmt: skip
+
+# What a command ignores that asks no node.
+REMOTE: Final = ("--context", "--endpoints", "--cluster", "--ca", "--certificate", "--key", "--token-file", "--timeout")
 
 READ: Final = Flag(
     "--read", "linearizable, stale, bounded:TIME or at-least:INDEX", "MODE", parse_read_mode, "linearizable", READS, env="BANKCTL_READ",
@@ -349,6 +352,7 @@ COMMANDS: Final = (
         ("snapshot show bank.snap", "snapshot show bank.snap -o json"),
         (Argument("file", "FILE", "a backup, or a node's own .snap file", takes_file=True),),
         about="Reads and replays the whole file, as a node would. Needs no cluster. The exit code is 8 if the file is damaged.", timeout_s=None,
+        ignores=REMOTE,
     ),
     Command(
         ("audit",), "check that balances add up to 0 and all nodes have the same state", "bankctl.commands.audit:audit",
@@ -370,29 +374,29 @@ COMMANDS: Final = (
     Command(
         ("context", "add"), "save a cluster's addresses, its CA, and your token or certificate", "bankctl.commands.contexts:add",
         ("context add bank --endpoints 10.0.0.1:7401 --ca ca.pem --token-file -", "context add local"),
-        (CONTEXT,), (Flag("--replace", "replace the context if it exists"),), about=CONTEXT_ABOUT,
+        (CONTEXT,), (Flag("--replace", "replace the context if it exists"),), about=CONTEXT_ABOUT, ignores=("--context", "--timeout"),
     ),
     Command(
         ("context", "use"), "use a saved context from now on", "bankctl.commands.contexts:use",
         ("context use bank", "context use default"), (CONTEXT,),
-        about="The context `default` is always there, and saves nothing: flags and variables alone count.",
+        about="The context `default` is always there, and saves nothing: flags and variables alone count.", ignores=REMOTE,
     ),
     Command(
         ("context", "list"), "list the saved contexts", "bankctl.commands.contexts:list_all",
-        ("context list", "context list -o json"),
+        ("context list", "context list -o json"), ignores=REMOTE,
     ),
     Command(
         ("context", "remove"), "remove a saved context", "bankctl.commands.contexts:remove",
-        ("context remove bank", "context remove bank -q"), (CONTEXT,),
+        ("context remove bank", "context remove bank -q"), (CONTEXT,), ignores=REMOTE,
     ),
     Command(
         ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
         ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
-        (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),),
+        (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),), ignores=(*REMOTE, "--output"),
     ),
     Command(
         ("version",), "show the version of bankctl", "bankctl.cli:version",
-        ("version", "version -o json"),
+        ("version", "version -o json"), ignores=REMOTE,
     ),
 )  # fmt: skip
 

@@ -66,6 +66,7 @@ class Command:
     flags: tuple[Flag, ...] = ()
     about: str = ""
     timeout_s: float | None = 5.0  # of the whole command, when --timeout is not given; None: no end
+    ignores: tuple[str, ...] = ()  # the global flags that cannot affect it; giving one causes a warning
 
     @property
     def typed(self) -> str:

@@ -18,6 +18,12 @@ PAGE_HEAD = """\
 `bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this page. Amounts have two decimals, such as `12.50`.
 
 Flags may stand anywhere after `bankctl`. A flag wins over its environment variable, the variable over the [context](#context-add) in use, and the context over the default. `--` ends the flags.
+A flag that has no effect causes a warning on stderr, also with `-q`. With `-o json` stderr has at most one object: `{"warning": "..."}`, or the error with `warning` in its `metadata`.
+
+Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-01T12:30:00.123456789+01:00`. Without an offset they are in UTC, or in `--timezone`.
+A time that the clocks of that zone skip or show twice needs its offset.
+
+A command that writes and is cut short says on stderr how far it came, and how to continue. After SIGTERM, SIGHUP or a closed pipe it then dies of that signal.
 [operations.md](operations.md) says which command helps when something is wrong, and what the [exit codes](operations.md#exit-codes) mean.
 """
 
@@ -117,6 +123,8 @@ def code(text: str | None) -> str:
 
 def time_limit(command: Command) -> str:
     limit = "has no time limit" if command.timeout_s is None else f"gives up after {command.timeout_s:g} s"
+    if command.ignores:
+        return f"It ignores {', '.join(map(code, command.ignores))}, with a warning."
     return f"Without `--timeout` it {limit}."
 
 

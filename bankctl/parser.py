@@ -25,6 +25,8 @@ HELP: Final = "help"  # before a command, or alone
 VERSION: Final = "version"  # the command that --version stands for
 TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # has no flag: others can read a command line
 
+Typed = dict[str, list[str]]
+
 
 @attrs.frozen
 class Options:
@@ -52,6 +54,9 @@ class Invocation:
     options: Options
     values: Mapping[str, object]  # the keyword arguments of the command's function
     empty: tuple[str, ...] = ()  # environment variables that are set, but to nothing
+    typed: Mapping[str, Sequence[str]] = attrs.field(
+        factory=dict
+    )  # the texts of the flags on the command line, by name
 
 
 @attrs.frozen
@@ -65,7 +70,8 @@ class UnknownFlag(Exception):
 
 def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> Invocation | HelpRequest:
     """Raises CommandFailed (usage): it cannot be understood."""
-    given, words = split_flags(grammar, argv)
+    typed, words = split_flags(grammar, argv)
+    given = {name: texts[-1] for name, texts in typed.items()}
     found, arguments, asks_help = find_command(grammar, [VERSION] if "version" in given else words)
     if asks_help or "help" in given or not argv:
         return HelpRequest(found)
@@ -86,7 +92,7 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     )
     consulted = [flag.env for flag in grammar.flags_of(found) if flag.env and flag.name not in given]
     empty = tuple(name for name in consulted if environ.get(name) == "")
-    return Invocation(found, Options(**options), values, empty)  # type: ignore[arg-type]  # the table types them
+    return Invocation(found, Options(**options), values, empty, typed)  # type: ignore[arg-type]  # the table types them
 
 
 def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
@@ -100,10 +106,10 @@ def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
     return asked in ("json", "jsonl")
 
 
-def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[dict[str, str], list[str]]:
-    """The text given for each flag, by its name (a switch has ""), and the words that belong to none."""
+def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]]:
+    """The texts given for each flag, by its name (a switch has ""), and the words that belong to none."""
     known = {word: flag for flag in grammar.every_flag() for word in flag.words}
-    given: dict[str, str] = {}
+    given: Typed = {}
     words: list[str] = []
     rest = iter(argv)
     try:
@@ -125,19 +131,17 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[dict[str, str], 
     return given, words
 
 
-def read_short_flags(known: Mapping[str, Flag], bunch: str, rest: Iterator[str], given: dict[str, str]) -> None:
+def read_short_flags(known: Mapping[str, Flag], bunch: str, rest: Iterator[str], given: Typed) -> None:
     """Short flags in one word; the first that takes a value takes what is left of it."""
     for position in range(1, len(bunch)):
         flag = lookup(known, f"-{bunch[position]}", typed=bunch)
         if flag.metavar:
             read_flag(known, flag.short, bunch[position + 1 :] or None, rest, given)
             return
-        given[flag.name] = ""
+        given[flag.name] = [""]
 
 
-def read_flag(
-    known: Mapping[str, Flag], word: str, text: str | None, rest: Iterator[str], given: dict[str, str]
-) -> None:
+def read_flag(known: Mapping[str, Flag], word: str, text: str | None, rest: Iterator[str], given: Typed) -> None:
     """Note a flag with its value: the one attached to it, or else the next word."""
     flag = lookup(known, word, typed=word)
     if flag.metavar and text is None:
@@ -146,7 +150,7 @@ def read_flag(
             raise usage(f"{word} needs a value: {flag.summary}")
     elif not flag.metavar and text is not None:
         raise usage(f"{word} takes no value")
-    given[flag.name] = text or ""
+    given.setdefault(flag.name, []).append(text or "")
 
 
 def lookup(known: Mapping[str, Flag], word: str, *, typed: str) -> Flag:

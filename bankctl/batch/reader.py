@@ -21,13 +21,13 @@ import attrs
 
 from bankctl.batch.csv_file import csv_records, find_header
 from bankctl.batch.json_file import json_records
-from bankctl.batch.layout import Cells, tidy
+from bankctl.batch.layout import Cells, Layout, tidy, to_key
 from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, TEXTS, Payment, Typed, fault_of
 from bankctl.batch.reading import Reading
 from bankctl.money import parse_amount
 from bankd.client.transfers import columns_of
 from bankd.core.ledger.validation import rows_well_formed
-from bankd.textfile import NotText, decode
+from bankd.textfile import MARKS, NotText, decode
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, TransferStatus
 
 T = TypeVar("T")
@@ -37,6 +37,7 @@ RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are 
 _JSON_RECORD: Final = re.compile(
     r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
 )
+_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
 CHECKED_ROWS: Final = 8192  # in one step
 WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
 _OUTCOMES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
@@ -83,6 +84,26 @@ def read_content(
     if not all(map(is_ascii, rows)):
         raise unreadable
     return rows
+
+
+def ignored_options(
+    content: bytes, file_format: str, layout: Layout, code_page: str | None, ignored: Collection[str]
+) -> Iterator[str]:
+    """Yield a sentence for each part of --encoding and --ignore that had no effect on a file that was read."""
+    if code_page and content.startswith(tuple(mark for mark, _ in MARKS)):
+        yield "--encoding is ignored: the file begins with a byte order mark, which names its encoding"
+    if not ignored:
+        return
+    try:
+        text = decode(content, code_page)
+    except NotText:
+        text = content.decode("cp1252", errors="replace")  # as in `read_content`
+    keys = find_header(text, layout).keys if file_format == "csv" else [*map(to_key, set(_JSON_KEY.findall(text)))]
+    for name in ignored:
+        if name in layout.required:
+            yield f"--ignore {name} has no effect: {layout.item} needs this column"
+        elif name not in keys:
+            yield f"--ignore {name} has no effect: the file has no such column"
 
 
 def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Payment]:

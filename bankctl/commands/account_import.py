@@ -9,8 +9,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.account_file import NewAccount, read_accounts
-from bankctl.batch.reader import BatchInvalid
+from bankctl.batch.account_file import ACCOUNTS, NewAccount, read_accounts
+from bankctl.batch.reader import BatchInvalid, ignored_options
 from bankctl.batch.tally import CONTINUES_AFTER, IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.command_context import LOOK_UP_S, CommandContext
@@ -46,6 +46,8 @@ def import_accounts(
     except BatchInvalid as error:
         complain(context, file, error)
         raise CommandFailed(invalid(file, error)) from None
+    for sentence in ignored_options(content, form_of(file, format), ACCOUNTS, encoding, ignore):
+        context.printer.warn(sentence)
     tally = Tally(context, file, len(accounts), GO_ON)
     context.printer.listing(Listing("rows", COLUMNS, Opening(context, accounts, tally).results(), line_of))
     context.printer.flush()

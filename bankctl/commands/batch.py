@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from bankctl.batch.ids import former_payments, ids_from_payments, requests_for
-from bankctl.batch.payment import Payment
-from bankctl.batch.reader import FILE_BYTES_MAX, BatchInvalid, read_batch
+from bankctl.batch.payment import PAYMENTS, Payment
+from bankctl.batch.reader import FILE_BYTES_MAX, BatchInvalid, ignored_options, read_batch
 from bankctl.batch.sender import COLUMNS, DAY_CHARS, Prepared, Sending, line_of
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
@@ -43,6 +43,8 @@ def batch(
     content = read_file(context, file)
     try:
         payments = read_batch(content, form_of(file, format), code_page=encoding, ignored=ignore)
+        for sentence in ignored_options(content, form_of(file, format), PAYMENTS, encoding, ignore):
+            context.printer.warn(sentence)
         names_ids = any(payment.tx_id for payment in payments)
         names_no_ids = any(not payment.tx_id for payment in payments)
         if run and payments and not names_no_ids:

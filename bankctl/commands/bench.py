@@ -114,6 +114,8 @@ class Report:
         else:
             head = Record((*INTERVALS, *VERDICT), {**row, **outcome}, text)
             self._printer.listing(Listing("seconds", INTERVALS, [*self._rows, row], head=head))
+            if verdict is not None:  # a table and CSV have no place for it
+                self._printer.note(f"verify: {verdict_text(verdict)}: {'PASS' if verdict.passed else 'FAIL'}")
 
     def _tell(self, row: Row, text: str) -> None:
         if self._live:

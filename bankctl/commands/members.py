@@ -43,6 +43,7 @@ def add_node(context: CommandContext, *, node: str, address: str, learner: bool,
             f"{node} is a member, and the others refuse it: {known.outside}",
             f"bankctl cluster replace-node {node}",
         )
+    warn_of_address(context, known, address)
     if not dry_run:
         wait_until_seen(context, node)
     admin = context.bank.cluster
@@ -99,6 +100,8 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
             f"{new} votes already, so it cannot replace {old}",
             f"to remove {old}: bankctl cluster remove-node {old}",
         )
+    if old != new:
+        warn_of_address(context, next((node for node in view.nodes if node.name == new), None), address)
     if not dry_run:
         lost = f"All data on {old}'s old disk is gone for this cluster. {old} joins again with an empty data directory."
         what = lost if old == new else f"{new} takes the place of {old}. {old} leaves the cluster and ends."
@@ -114,6 +117,11 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
     return run_change(
         context, f"replacing {old}", new, change, dry_run=dry_run, go_on="; ".join(filter(None, (GO_ON, add_it)))
     )
+
+
+def warn_of_address(context: CommandContext, member: NodeView | None, address: str) -> None:
+    if member is not None and address not in ("", member.address):
+        context.printer.warn(f"--address is ignored: {member.name} is a member already, at {member.address}")
 
 
 def ask_user(context: CommandContext, what: str, node: str) -> None:

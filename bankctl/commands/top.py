@@ -130,7 +130,9 @@ def print_each(printer: Printer, history: History, samples: Iterator[Changes]) -
             head = Record(SAMPLE, sample_row(history, changes), "")
             attrs.evolve(printer, format=Format.JSON).listing(Listing("nodes", NODES, node_rows(history), head=head))
         else:
-            lines = picture(history, printer.columns, LINES_MAX, colored=False, bars=ASCII_BARS)
+            lines = picture(
+                history, printer.columns, LINES_MAX, colored=printer.colored(printer.host.stdout), bars=ASCII_BARS
+            )
             printer.raw("".join(f"{line}\n" for line in [*lines, ""]))
 
 

@@ -1,0 +1,30 @@
+"""Find the flags of a command line that have no effect. Pure.
+
+Scripts pass the same flags to many commands, so such a flag causes a warning and no error. Environment variables cause
+none: they are set for all commands. What depends on a file or on the cluster is found by the command itself.
+"""
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from bankctl.parser import Invocation
+
+
+def ignored_flags(asked: Invocation) -> Iterator[str]:
+    """Yield a sentence for each flag that has no effect."""
+    command, options, typed = asked.command, asked.options, asked.typed
+    for name, texts in typed.items():
+        word = f"--{name.replace('_', '-')}"
+        if word in command.ignores:
+            yield f"{word} is ignored: {command.typed} has no use for it"
+        elif len(set(texts)) > 1:
+            yield f"{word} is given {len(texts)} times, and all but the last are ignored"
+    local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
+    if "timezone" in typed and not local_times:
+        yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
+    if "color" in typed and options.color == "always" and options.output in ("json", "jsonl"):
+        yield "--color is ignored: JSON has no colors"
+    if "output" in typed and options.output == "table" and command.path == ("watch",):
+        yield "--output table is ignored: changes are printed one by one, as text"
+    if "interval" in typed and asked.values.get("count") == 1:
+        yield "--interval is ignored: --count 1 takes a single sample"

@@ -1,0 +1,238 @@
+"""No flag of any command is ignored without a word. A new command or flag fails here until it has its line."""
+
+import re
+import time
+from contextlib import chdir
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+
+import pytest
+
+from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
+from bankctl.commands import cluster, members, top
+from bankctl.load_generator import Load
+from bankctl.parser import parse
+from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import Exit
+from bankd.status import MembershipReport, MeshMember
+from tests.bankctl.harness import bankctl, read_modes
+from tests.client.fake_server import FakeServer
+
+FILES = {
+    "pay.csv": b"from,to,amount\nann,bob,1.00\n",
+    "pay.txt": b"from,to,amount\nann,bob,1.00\n",
+    "memo.csv": b"from,to,amount,memo\nann,bob,1.00,rent\n",
+    "old.csv": b"from,to,amount,memo\nann,bob,1.00,caf\xe9\n",
+    "marked.csv": b"\xef\xbb\xbffrom,to,amount\nann,bob,1.00\n",
+    "new.csv": b"account,initial_balance\neve,7.00\n",
+    "new.txt": b"account\neve\n",
+    "names.csv": b"account\nZo\xeb\n",
+}
+BENCH = "bench run --accounts 2 --concurrency 1 --duration 10ms"
+BEFORE, AFTER = "2023-11-14T22:13:22.5", "2023-11-14T22:13:23.5"  # the transfer `first`; Tokyo's clocks are ahead
+TOKYO = "[--timezone Asia/Tokyo]"
+
+# The flag stands in brackets; after a bar stands what takes its place in the run without it. The text after the line is
+# seen in exactly one of the two runs.
+EFFECTS = {
+    "account create eve [--initial 7.00]": "eve  7.00",
+    "account import new.txt [--format csv]": "1 opened",
+    "account import names.csv [--encoding cp1252]": "Zoë  0.00",
+    "account import new.csv [--ignore initial_balance]": "eve  0.00",
+    "account list [--after ann]": "ann\t",
+    "account list [--limit 1]": "bob\t",
+    "account list [--system]": "@opening",
+    f"balance ann [--at {BEFORE}]": "ann  9.00",
+    "balance ann [--at-index 2]": "ann  9.00",
+    f"balance ann --at {AFTER} {TOKYO}": "did not exist",
+    f"history [--since {AFTER}]": "first",
+    f"history [--until {BEFORE}]": "first",
+    f"history --until {AFTER} {TOKYO}": "first",
+    "history [--status invalid-account]": "first",
+    "history [--text rent]": "first",
+    "history --limit 1 [--newest-first]": "first",
+    "history [--limit 1]": "second",
+    "statement ann [--month 2023-11]": "first",
+    f"statement ann [--since {BEFORE}]": "first",
+    f"statement ann --since 2023-01-01 [--until {BEFORE}]": "first",
+    f"statement ann --since {AFTER} {TOKYO}": "first",
+    "watch --limit 1 [--after 0|--after 1]": "ann opened",
+    "watch --after 0 [--limit 1|--limit 2]": "bob opened",
+    "export all.csv [--account bob]": "@opening,ann",
+    f"export all.csv [--since {AFTER}]": "first",
+    f"export all.csv [--until {BEFORE}]": "first",
+    f"export all.csv --until {AFTER} {TOKYO}": "first",
+    "export all.csv [--format jsonl]": '"tx_id":"first"',
+    "export pay.csv [--force]": "first",
+    "transfer ann bob 1 [--tx-id mine]": "id mine",
+    "transfer ann bob 1 [--memo hello]": "memo hello",
+    "transfer ann bob 1 [--reference hello]": "reference hello",
+    "reverse first [--amount 0.25]": "ann  0.25",
+    "reverse first [--tx-id mine]": "id mine",
+    "reverse first [--memo hello]": "memo hello",
+    "reverse first [--reference hello]": "reference hello",
+    "batch pay.txt [--format csv]": "1 committed",
+    "batch pay.csv [--run may]": "id batch-may-",
+    "batch old.csv [--encoding cp1252]": "memo café",
+    "batch memo.csv [--ignore memo]": "memo rent",
+    "batch pay.csv [--dry-run]": "sent [1]",
+    "cluster health --timeout 9s [--wait]": "waiting for",
+    "cluster top --count 2 [--interval 7s]": "slept [7.0]",
+    "cluster top --timeout 9s [--count 1]": "slept []",
+    "cluster add-node n4 [--address h9:1]": "address='h9:1'",
+    "cluster add-node n4 [--learner]": "is_learner=True",
+    "cluster add-node n4 [--dry-run]": "is_dry=True",
+    "cluster replace-node n1 n4 --yes [--address h9:1]": "address='h9:1'",
+    "cluster replace-node n1 n4 --yes [--dry-run]": "is_dry=True",
+    "cluster replace-node n1 n4 [--yes]": "ChangeMembers",
+    "cluster remove-node n1 --yes [--dry-run]": "is_dry=True",
+    "cluster remove-node n1 [--yes]": "ChangeMembers",
+    "snapshot trigger [--stale]": "Linearizable",
+    "snapshot save [--to-dir backups]": "verified",
+    "snapshot save bank.snap [--node n9]": "no node n9",
+    "snapshot save pay.csv [--force]": "verified",
+    "snapshot save bank.snap [--stale]": "Linearizable",
+    "bench run --accounts 2 --duration 10ms [--concurrency 1|--concurrency 2]": "concurrency=1,",
+    f"{BENCH} [--batch 7]": "sent [7",
+    "bench run --accounts 2 --concurrency 1 [--duration 1ms|--duration 2ms]": "duration_s=0.001",
+    "bench run --duration 1ms [--accounts 1|--accounts 2]": "a transfer needs two",
+    f"{BENCH} -o csv [--verify]": "0 lost, 0 doubled: PASS",
+    "context add saved [--replace]": "is saved",
+    **{
+        f"{line} [--read stale]": "Stale"
+        for line in (
+            *("account show ann", "account list", "balance ann", "history", "statement ann --month 2023-11"),
+            *("watch --after 0 --limit 1", "export all.csv", "status first", "batch pay.csv --dry-run"),
+        )
+    },
+}
+WARNINGS = {
+    "history [--timezone Asia/Tokyo]": "--timezone",
+    "balance ann --at 2024-01-01T00:00Z [--timezone Asia/Tokyo]": "--timezone",
+    "history [--status committed] --status invalid-account": "--status",
+    "balance ann -q -o json [--color always]": "--color",
+    "watch --after 0 --limit 1 [-o table]": "--output table",
+    "cluster top --count 1 [--interval 7s]": "--interval",
+    "cluster add-node n1 [--address h9:1]": "--address",
+    "batch marked.csv [--encoding cp1252]": "--encoding",
+    "batch memo.csv [--ignore memos]": "--ignore memos",
+    "account import new.csv [--ignore account]": "--ignore account",
+}
+# One line for each command that works without further flags.
+PLAIN = [
+    *("account create eve", "account import new.csv", "account show ann", "account list", "balance ann", "history"),
+    *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
+    *("reverse first", "status first", "batch pay.csv", "cluster status", "cluster members", "cluster health"),
+    *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),
+    *("cluster promote n1", "cluster replace-node n1 n4 --yes", "cluster remove-node n1 --yes", "snapshot trigger"),
+    *("snapshot save bank.snap", "snapshot show pay.csv", "audit", BENCH, "context add new", "context use saved"),
+    *("context list", "context remove saved", "completion bash", "version"),
+]
+
+
+@pytest.fixture
+def slept(monkeypatch):
+    """The pauses of commands, which take no time. The second one is Ctrl-C."""
+    slept = []
+
+    def sleep(seconds):
+        slept.append(seconds)
+        if len(slept) > 1:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(top, "time", SimpleNamespace(**{**vars(time), "sleep": sleep}))
+    monkeypatch.setattr(cluster, "sleep", sleep)
+    monkeypatch.setattr(members, "sleep", sleep)
+    return slept
+
+
+@pytest.fixture
+def observe(slept, monkeypatch):
+    """Run a line in a new folder against a new bank, and return its result and all that could be seen of it."""
+    plans = []
+    begin = Load.__init__
+    monkeypatch.setattr(Load, "__init__", lambda load, client, plan: plans.append(plan) or begin(load, client, plan))
+
+    def observe(line):
+        with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder):
+            server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+            server.refilling = "a lost disk" if line.startswith("cluster health") else ""
+            server.observers = (MeshMember("n4", "h4:1", "alive", "observer", 9, 1, 5000, 400),)
+            server.bank.changes.append(MembershipReport(7, ("n1",), (), is_done=True))
+            server.bank.open_account("ann", 900)
+            server.bank.open_account("bob", 0)
+            for tx_id in ("first", "second"):
+                server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
+            for name, content in FILES.items():
+                Path(name).write_bytes(content)
+            environ = {"BANKCTL_ENDPOINTS": server.address, "XDG_CONFIG_HOME": folder}
+            if line.startswith("context"):
+                bankctl("context", "add", "saved", environ=environ)
+            del slept[:], plans[:]
+            ran = bankctl(*line.split(), environ=environ)
+            files = [file.read_text(errors="replace") for file in Path().glob("*.csv")]
+            sent = f"{read_modes(server)} {server.bank.asked} sent {server.batch_rows} slept {slept} {plans}"
+            return ran, "\n".join([ran.out, ran.err, *files, sent])
+
+    return observe
+
+
+def with_and_without(line):
+    return [re.sub(r"\[([^|]*)\|?(.*)\]", group, line) for group in (r"\1", r"\2")]
+
+
+def path_of(line):
+    return parse(GRAMMAR, line.split(), {}).command.path
+
+
+def test_every_command_and_every_flag_has_its_line():
+    tried = {(path_of(with_and_without(line)[0]), re.search(r"\[(--[\w-]+)", line)[1]) for line in EFFECTS}
+    assert tried == {(command.path, flag.word) for command in COMMANDS for flag in command.flags}
+    assert [*map(path_of, PLAIN)] == [command.path for command in COMMANDS]
+    # The printer and the parser take care of the others, in the same way for all commands.
+    common = {"--color", "--quiet", "--verbose", "--help", "--version"}
+    assert {flag.word for flag in GLOBAL_FLAGS} == {*REMOTE, "--output", *common}
+
+
+@pytest.mark.parametrize("line", EFFECTS)
+def test_a_flag_of_a_command_has_its_effect(observe, line):
+    (ran, seen), (_, seen_without) = map(observe, with_and_without(line))
+    assert (EFFECTS[line] in seen) is not (EFFECTS[line] in seen_without), seen
+    assert "ignored" not in ran.err
+
+
+@pytest.mark.parametrize("line", WARNINGS)
+def test_a_flag_that_has_no_effect_here_has_a_warning_and_the_command_still_works(observe, line):
+    (ran, _), (without, _) = map(observe, with_and_without(line))
+    assert re.search(f'warning(: |":"){WARNINGS[line]} ', ran.err)
+    assert (ran.exit, "warning" in without.err) == (Exit.OK, False)
+
+
+@pytest.mark.parametrize("line", PLAIN)
+def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
+    """Each value is wrong, so a command that takes notice of it fails. `context add` saves two of them."""
+    server.valid_tokens = set()
+    wrong = {"--endpoints": server.address, "--cluster": "other", "--timeout": "0.000001ms"}
+    ignored = parse(GRAMMAR, line.split(), {}).command.ignores
+    plain, _ = observe(line)
+    for flag in REMOTE:
+        value = wrong.get(flag, "missing")
+        ran, _ = observe(f"{line} {flag} {value} -o csv")
+        if flag in ignored:
+            assert (ran.exit, f"warning: {flag} is ignored" in ran.err) == (plain.exit, True), flag
+        else:
+            assert ran.exit is not plain.exit or f",{value}," in ran.out, flag
+    ran, _ = observe(f"{line} -o json")
+    assert ran.out.startswith("{") or "--output is ignored" in ran.err
+
+
+def test_since_has_a_warning_where_an_export_is_continued(ask, server, tmp_path):
+    server.reads = CLUSTER_VERSION_NEWEST
+    first, second = (ask(f"export {tmp_path}/all.csv --since 2020-01-01") for _ in range(2))
+    assert (first.err, second.err.startswith("warning: --since is ignored")) == ("", True)
+
+
+def test_a_program_finds_the_warning_within_the_one_error_object(ask):
+    assert ask("balance nobody -o json --timezone UTC").error["metadata"]["warning"].startswith("--timezone is ignored")
