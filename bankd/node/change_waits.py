@@ -46,6 +46,7 @@ class ChangeWaits:
     _waits: list[ChangeWait] = attrs.field(factory=list)
     _next_index: LogIndex = LogIndex(0)
     _callers_check_ns: int = 0
+    _is_closed: bool = False
 
     @property
     def count(self) -> int:
@@ -62,7 +63,7 @@ class ChangeWaits:
 
     def hold(self, wait: ChangeWait, result: Result, now_ns: int) -> bool:
         """Let a call wait if its read has found nothing, and it has time left. Return False if it gets this result."""
-        if not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
+        if self._is_closed or not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
             return False
         page = result.answer
         if not isinstance(page, ChangesPage) or page.changes or page.more:
@@ -91,8 +92,8 @@ class ChangeWaits:
         return self._take([wait for wait in self._waits if wait.until_ns <= now_ns or wait.query.account in concerned])
 
     def take_all(self) -> list[ReadCall]:
-        """Remove all calls, and return their last reads."""
-        self._end(lambda wait: True)
+        """Remove all calls, and return their last reads. The node shuts down, so no call waits from now on."""
+        self._is_closed = True
         return self._take(self._waits)
 
     def _end(self, is_over: Callable[[ChangeWait], bool]) -> None:

@@ -1,10 +1,13 @@
 """Calls that wait at a node: what ends their wait, and who gets their answer."""
 
+import attrs
 import pytest
 import trio
 
 from bankd.auth.roles import Role
 from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.queries import ChangePosition, ListChanges
+from bankd.node.change_waits import ChangeWait, ChangeWaits
 from bankd.node.watched_files import CHECK_INTERVAL_S
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
@@ -72,6 +75,15 @@ async def test_a_position_beyond_the_log_is_refused_without_a_wait(world):
     caller = await world.dial(await world.wait_leader())
     with trio.fail_after(1):
         assert await reason(caller, *waiting_for(None, 99)) == "POSITION_UNKNOWN"
+
+
+def test_no_call_begins_to_wait_at_a_node_that_shuts_down():
+    """The node would close its connection without an answer."""
+    waits = ChangeWaits()
+    wait = ChangeWait(None, ListChanges(ChangePosition(1, 0)), Stale(), until_ns=9, deadline_ns=9)
+    assert waits.begin(attrs.evolve(wait), Ledger(), now_ns=0) is None
+    assert len(waits.take_all()) == 1
+    assert waits.begin(wait, Ledger(), now_ns=0) == wait.read()
 
 
 @in_world()
