@@ -22,7 +22,7 @@ import attrs
 
 from bankctl.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
 from bankctl.errors import Failure
-from bankctl.table import table_lines
+from bankctl.table import GAP, filled, table_lines, width
 from bankd.commandline.output import tell
 from bankd.commandline.terminal import Progress
 
@@ -137,6 +137,10 @@ class Printer:
             return COLUMNS_MIN
 
     @property
+    def _room(self) -> float:
+        return self.columns if self.host.stdout.isatty() else inf
+
+    @property
     def for_programs(self) -> bool:
         return self.format in (Format.JSON, Format.JSONL)
 
@@ -221,7 +225,8 @@ class Printer:
 
     def _text(self, listing: Listing) -> None:
         if listing.head:
-            self._line(visible_lines(listing.head.text))
+            head = visible_lines(listing.head.text)
+            self._line(head if width(head) <= self._room else "\n".join(filled(head.split(GAP), self._room)))
         if listing.line:
             for row in listing.rows:
                 self._line(visible_lines(listing.line(row)))
@@ -234,8 +239,7 @@ class Printer:
 
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]
-        room = self.columns if self.host.stdout.isatty() else inf
-        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), room)
+        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), self._room)
         for line, has_headings in lines:
             self._line(styled(line, BOLD, has_headings and self.colored(self.host.stdout)))
 

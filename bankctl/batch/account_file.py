@@ -37,6 +37,7 @@ ACCOUNTS: Final = Layout(
     "call the column with the opening balances initial_balance",
 )
 _TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b.*", re.IGNORECASE)
+LISTING: Final = attrs.evolve(ACCOUNTS, columns=(*ACCOUNTS.columns, "created_at"))
 LISTED: Final = "created_index"
 _JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
@@ -71,16 +72,18 @@ def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Ne
     former = reading.former(text)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
-    for line, cells in records(text, ACCOUNTS, ignored):
+    ends_with_account = False  # the last row says when it was opened, so it is no total, whatever its name
+    for line, cells in records(text, LISTING if reading.is_exact else ACCOUNTS, ignored):
         try:
             if isinstance(cells, ValueError):
                 raise cells
+            ends_with_account = any(cells[len(ACCOUNTS.columns) :])
             if ACCOUNTS.money in ignored:  # a column that is known is read otherwise
                 cells = (cells[0], None)
             rows.append(_new_account(line, cells, reading, former))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
-    faults += (*_repeated(rows), *_missing_balances(rows), *(() if reading.is_exact else _total(rows)))
+    faults += (*_repeated(rows), *_missing_balances(rows), *(() if ends_with_account else _total(rows)))
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
     # If two rows had one name in the former reading, the file was refused, and opened nothing.

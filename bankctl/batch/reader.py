@@ -192,6 +192,9 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Paymen
 
 def with_former(payment: Payment, cells: Cells, reading: Reading) -> Payment:
     """Return the payment with its former reading, if that differs."""
+    is_tidy = tidy(payment.source) == payment.source and tidy(payment.target) == payment.target
+    if is_tidy and "'" not in "".join(map(str, cells)):  # most rows are done here, without being read twice
+        return payment
     try:
         former = to_payment(payment.number, payment.line, cells, reading)
     except ValueError:  # the file was refused, so nothing of it is on record

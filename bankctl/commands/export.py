@@ -51,6 +51,8 @@ def export(
             position = source.check(export_file.last_line, lines) or source.find(since_ns)
             if since is not None and export_file.last_line:
                 context.printer.warn(f"--since is ignored: {file} exists, and is continued after its last line")
+            if until_ns is not None and export_file.last_line and source.checked_ns >= until_ns:
+                context.printer.warn(f"--until is ignored: {file} has later changes already, and they stay")
             for changes in source.pages(position, until_ns):
                 context.reached = context.reached or cut_short()
                 export_file.write(source.rows(changes))
@@ -76,6 +78,7 @@ class Source:
     """The changes of one account, or of all, as of the beginning of the command."""
 
     def __init__(self, context: CommandContext, account: str | None, read: ReadMode) -> None:
+        self.checked_ns = 0  # the time of the line that was checked last
         self._context = context
         self._account = account
         self._read = read
@@ -103,6 +106,7 @@ class Source:
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
                 "or was exported with another --account"
             )
+        self.checked_ns = found[0].time_ns
         return found[0].position
 
     def find(self, since_ns: int) -> str:

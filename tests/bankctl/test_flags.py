@@ -228,10 +228,12 @@ def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
     assert ran.out.startswith("{") or "--output is ignored" in ran.err
 
 
-def test_since_has_a_warning_where_an_export_is_continued(ask, server, tmp_path):
+def test_a_period_has_a_warning_where_an_export_is_continued(ask, server, tmp_path):
     server.reads = CLUSTER_VERSION_NEWEST
     first, second = (ask(f"export {tmp_path}/all.csv --since 2020-01-01") for _ in range(2))
     assert (first.err, second.err.startswith("warning: --since is ignored")) == ("", True)
+    assert ask(f"export {tmp_path}/all.csv --until 2021-01-01").err.startswith("warning: --until is ignored")
+    assert ask(f"export {tmp_path}/all.csv --until 2024-01-01").err == ""
 
 
 def test_a_program_finds_the_warning_within_the_one_error_object(ask):

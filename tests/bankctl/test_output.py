@@ -217,3 +217,9 @@ def test_in_80_columns_a_refusal_is_one_word_with_its_cause_below(server):
         "2023-11-14T22:13:23.000Z  acct1  acct2  9000.00  refused    12.50",
         "  tx id: t  status: refused: insufficient funds  index: 3",
     ]
+
+
+@pytest.mark.parametrize("line", ["cluster status", "cluster members", "account list", "audit"])
+def test_other_tables_and_their_first_lines_fit_too(server, line):
+    environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1", "COLUMNS": "70"}
+    assert max(map(len, bankctl(*line.split(), environ=environ, terminal=True).lines)) <= 70

@@ -100,7 +100,7 @@ def test_ctrl_c_while_a_backup_is_fetched_leaves_no_file(server, tmp_path):
     process = start(server, "snapshot", "save", str(tmp_path / "bank.snap"), "-q")  # which asks nothing else
     while len(server.requests) < 4:
         assert process.poll() is None, process.communicate()
-    assert [file.suffix for file in tmp_path.iterdir()] == [".tmp"]
+    assert sorted(file.suffix for file in tmp_path.iterdir()) == [".lock", ".tmp"]
     process.send_signal(signal.SIGINT)
     _, err = process.communicate()
     assert process.returncode == 130

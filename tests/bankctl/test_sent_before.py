@@ -123,6 +123,11 @@ def test_a_copy_has_the_same_accounts_and_transfers_and_can_be_repeated(ask, ban
     assert texts[0] == texts[1]
 
 
+def test_a_total_below_a_list_of_accounts_opens_nothing(ask):
+    ran = ask(IMPORT, stdin=ask("account list -o csv").out.encode() + b"Total,12.50,12.50,,3\n")
+    assert (ran.exit, "'Total' is the total of the other rows" in ran.err) == (Exit.USAGE, True)
+
+
 @pytest.mark.parametrize("name", ["ann", "acct2 "])
 def test_no_id_is_used_up_while_an_account_of_the_copy_is_missing(ask, bank, server, name):
     ran = ask(SEND, stdin=f"{EXPORTED}t1,acct1,{name},1.00,COMMITTED_OK\n".encode())
