@@ -28,6 +28,7 @@ from bankd.client.options import ClientOptions
 from bankd.errors import BankError, Code, NotAllowed, Overloaded, Refusal
 from bankd.gateway.errors import TOKEN_NEEDED, to_refusal
 from bankd.gateway.service import Answer, BankGateway, Forget, nothing
+from bankd.grpc_server.rights import Standing
 from bankd.wire.methods import Method
 
 TOKEN_CHARS_MAX: Final = 512  # ten times as many as `bankd token add` makes; a Hello has room for them
@@ -87,6 +88,7 @@ class CallerConnections:
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
         self._waiting_max = max(options.max_in_flight // 4, 1)  # half of the writes, or reads, that the gateway takes
+        self._needs_token = False  # as the last probe of the health has found
         self._closed = False
         self._open_nursery: AbstractAsyncContextManager[trio.Nursery]
         self._nursery: trio.Nursery
@@ -123,6 +125,21 @@ class CallerConnections:
         caller.used_at = trio.current_time()
         self._unsent.add(caller.client)
         return caller.bank.begin(method, body, timeout_s, answer)
+
+    def note_token_needed(self, is_needed: bool) -> None:
+        self._needs_token = is_needed
+
+    def find_standing(self, token: str) -> Standing:
+        """Return what the nodes have said about a token. A new one is tried now, while its request is still arriving."""
+        if not token or not self.sends_tokens:
+            return Standing.REFUSED if self._needs_token else Standing.HAS_RIGHTS
+        if token in self._refused or len(token) > TOKEN_CHARS_MAX:
+            return Standing.REFUSED
+        if token in self._accepted or token in self._callers:
+            return Standing.HAS_RIGHTS
+        if not self._closed and len(self._refused) < REFUSALS_MAX:
+            self._attempt_for(token)
+        return Standing.UNDECIDED
 
     def flush(self) -> None:
         """Send the calls that have begun. Those of many callers without a token, or with the same one, travel together."""
@@ -192,13 +209,11 @@ class CallerConnections:
 
     async def _wait_connected(self, token: str, timeout_s: float) -> _Caller:
         """Raises BankError: nothing was sent."""
-        attempt = self._connecting.get(token)
-        is_full = attempt is None and len(self._callers) + len(self._connecting) >= CONNECTIONS_MAX
-        if is_full or self._waiting >= self._waiting_max:
-            raise Overloaded(_OVERLOADED)
+        if (caller := self._callers.get(token)) is not None:
+            return caller  # the attempt of `find_standing` has just ended
+        attempt = self._attempt_for(token) if self._waiting < self._waiting_max else None
         if attempt is None:
-            attempt = self._connecting[token] = _Attempt()
-            self._nursery.start_soon(self._connect, token, attempt)
+            raise Overloaded(_OVERLOADED)
         self._waiting += 1
         try:
             with trio.move_on_after(timeout_s):
@@ -208,6 +223,13 @@ class CallerConnections:
         if attempt.caller is None:
             raise attempt.error or deadline_error(None, None, "")
         return attempt.caller
+
+    def _attempt_for(self, token: str) -> _Attempt | None:
+        """Return the attempt that is under way, or begin one. Return None if there is no room for another caller."""
+        if token not in self._connecting and len(self._callers) + len(self._connecting) < CONNECTIONS_MAX:
+            self._connecting[token] = _Attempt()
+            self._nursery.start_soon(self._connect, token, self._connecting[token])
+        return self._connecting.get(token)
 
     async def _connect(self, token: str, attempt: _Attempt) -> None:
         try:

@@ -7,7 +7,7 @@ It is NOT_SERVING, too, once a certificate of the chain that callers see has exp
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
@@ -146,23 +146,33 @@ def _response(status: int) -> bytes:
 
 
 async def probe_until_cancelled(
-    client: AioDriver, health: HealthService, certificate: ServerCertificate | None
+    client: AioDriver,
+    health: HealthService,
+    certificate: ServerCertificate | None,
+    note_token_needed: Callable[[bool], None] = lambda _: None,
 ) -> None:
     """Follow the cluster's health, and the expiry of the certificate that callers see, until cancelled. Writes nothing to the log."""
     while True:
-        failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(client)
+        failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(
+            client, note_token_needed
+        )
         await health.set_serving(not failure, failure)
         await trio.sleep(PROBE_INTERVAL_S)
 
 
-async def find_failure(client: AioDriver) -> str:
-    """Return why a linearizable read fails within PROBE_TIMEOUT_S; empty if it does not. An empty bank is an answer, too."""
+async def find_failure(client: AioDriver, note_token_needed: Callable[[bool], None] = lambda _: None) -> str:
+    """Return why a linearizable read fails within PROBE_TIMEOUT_S; empty if it does not. An empty bank is an answer, too.
+
+    If a node answers, `note_token_needed` is told whether it has refused the read for want of a token.
+    """
     try:
         await client.run(_PROBE, PROBE_TIMEOUT_S)
     except AccountNotFound:
-        return ""
+        pass
     except NotAllowed as error:
+        note_token_needed(True)
         return "" if error.refusal.leader_id else "no leader is known"
     except BankError as error:
         return str(error)
+    note_token_needed(False)
     return ""

@@ -19,13 +19,16 @@ import attrs
 import trio
 from trio_util import periodic
 
+from bankd.address import is_loopback
 from bankd.config import Config
 from bankd.gateway.certificate import GRPC, ServerCertificate
 from bankd.gateway.health import PROBE_INTERVAL_S, HealthService
 from bankd.gateway.node_calls import NodeCalls
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
 from bankd.gateway.server import listen, make_server
+from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
+from bankd.node.buffers import read_share_bytes
 from bankd.node.descriptors import grpc_connections_max
 from bankd.node.environment import Environment
 from bankd.node.fair_queue import FairQueue
@@ -33,6 +36,7 @@ from bankd.node.health import Health
 from bankd.node.node import Node
 from bankd.node.sender import AutoResetEvent
 from bankd.node.serve import serve
+from bankd.status import SecurityStatus
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat
 RECEIVE_BYTES: Final = 8 * 1024  # of one read: some eighty calls, which take a few milliseconds
@@ -79,11 +83,16 @@ async def serve_with_grpc(
     server.listen()
     inner = attrs.evolve(environment, reload=AutoResetEvent())
     stopped = trio.Event()
+
+    def started(node: Node) -> None:
+        node.view.security = partial(server.add_plaintext, node.view.security)
+        on_started(node)
+
     async with trio.open_nursery() as tasks:
         tasks.start_soon(server.run)
         tasks.start_soon(server.refresh_certificate, environment.reload, inner.reload)
         tasks.start_soon(server.drain, shutdown, stopped)
-        await serve(config, inner, stopped, on_started=on_started, health=server.node_health)
+        await serve(config, inner, stopped, on_started=started, health=server.node_health)
         tasks.cancel_scope.cancel()
 
 
@@ -98,8 +107,10 @@ class _NodeServer:
         )
         self._calls = NodeCalls(self.node_health, lambda work: self._server.together(work))
         self._turns = CallerTurns(self._calls.flush, self._calls.awaits_leader)
+        share_bytes = read_share_bytes(config.limits.memory_bytes)
+        held_bytes_max = min(share_bytes, HELD_BYTES_MAX)
         self._handlers = RpcHandlers(
-            self._calls, in_flight_max=config.limits.max_in_flight, held_bytes_max=HELD_BYTES_MAX
+            self._calls, in_flight_max=config.limits.max_in_flight, held_bytes_max=held_bytes_max
         )
         self._health = HealthService(tuple(SERVICES))
         self._server: GrpcServer = make_server(
@@ -108,9 +119,30 @@ class _NodeServer:
             self._calls.flush,
             connections_max=grpc_connections_max(environment.open_files_max()),
             age_s_max=config.gateway.max_connection_age_s or inf,
-            open_bytes_max=HELD_BYTES_MAX,
-            held_bytes_max=HELD_BYTES_MAX,
+            find_standing=self._find_standing,
+            share_bytes=share_bytes,
+            open_bytes_max=held_bytes_max,
+            held_bytes_max=held_bytes_max,
             turns=self._turns,
+        )
+
+    def _find_standing(self, token: str) -> Standing:
+        auth, node = self._config.auth, self.node_health.node
+        if not auth.tokens or not (token or auth.required):
+            return Standing.HAS_RIGHTS
+        if node is None:
+            return Standing.UNDECIDED
+        return Standing.REFUSED if node.access.rights_by(token, None) is None else Standing.HAS_RIGHTS
+
+    def add_plaintext(self, of_framed_port: Callable[[], SecurityStatus | None]) -> SecurityStatus | None:
+        """Return what the node reports about its own port, with the plain text at `listen.grpc` added."""
+        status, address = of_framed_port(), self._config.listen.grpc
+        if status is None or not address:
+            return status
+        return attrs.evolve(
+            status,
+            remote_plaintext=status.remote_plaintext or not is_loopback(address),
+            plaintext_clients=status.plaintext_clients + self._server.plaintext_clients,
         )
 
     def listen(self) -> None:

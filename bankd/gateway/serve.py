@@ -33,6 +33,7 @@ from bankd.gateway.health import HealthService, probe_until_cancelled
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
 from bankd.gateway.server import listen, make_server
 from bankd.grpc_server.server import GrpcServer
+from bankd.node.buffers import read_share_bytes
 from bankd.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tracing.setup import start_as_environment_says
@@ -78,8 +79,18 @@ async def _serve(
     systemd = ServiceManager.from_environment()
     connections = CallerConnections(options, lambda work: server.together(work))
     health = HealthService(tuple(SERVICES))
-    rpc_handlers = RpcHandlers(connections, in_flight_max=config.limits.max_in_flight)
-    server = make_server(rpc_handlers, health, connections.flush, age_s_max=config.gateway.max_connection_age_s or inf)
+    share_bytes = read_share_bytes()
+    rpc_handlers = RpcHandlers(connections, in_flight_max=config.limits.max_in_flight, held_bytes_max=share_bytes)
+    server = make_server(
+        rpc_handlers,
+        health,
+        connections.flush,
+        age_s_max=config.gateway.max_connection_age_s or inf,
+        find_standing=connections.find_standing,
+        share_bytes=share_bytes,
+        open_bytes_max=share_bytes,
+        held_bytes_max=2 * share_bytes,
+    )
     _listen(server, config, certificate)
     async with _watching_signals(reload_log) as signals, trio.open_nursery() as serving:
         async with connections:
@@ -89,7 +100,13 @@ async def _serve(
             async with _http_side(config, connections, rpc_handlers, health, pages_certificate):
                 async with trio.open_nursery() as background:
                     background.start_soon(_feed_watchdog, systemd)
-                    background.start_soon(probe_until_cancelled, connections.without_token, health, certificate)
+                    background.start_soon(
+                        probe_until_cancelled,
+                        connections.without_token,
+                        health,
+                        certificate,
+                        connections.note_token_needed,
+                    )
                     background.start_soon(connections.close_unused)
                     background.start_soon(_refresh, [one for one in (certificate, pages_certificate) if one], signals)
                     await signals.first.wait()

@@ -12,15 +12,17 @@ from bankd.address import is_loopback
 from bankd.errors import Code, Refusal
 from bankd.gateway.certificate import ServerCertificate
 from bankd.gateway.change_streams import ChangeStreams
-from bankd.gateway.errors import to_grpc
+from bankd.gateway.errors import TOKEN_NEEDED, to_grpc
 from bankd.gateway.health import SERVICE_NAME, HealthService
 from bankd.gateway.reflection import Reflection
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers, overloaded
-from bankd.grpc_server.calls import OPEN_BYTES_MAX, Service, Status
+from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers, bearer_token, overloaded
+from bankd.grpc_server.calls import Service, Status
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX
-from bankd.grpc_server.server import HELD_BYTES_MAX, GrpcServer
+from bankd.grpc_server.rights import STRANGER_S_MAX, Standing
+from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.stream import REQUEST_S_MAX
 from bankd.grpc_server.transport import NoTurns, Turns
+from bankd.node.buffers import SHARE_BYTES_MAX
 from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large
@@ -29,6 +31,9 @@ from bankd.wire.requests import too_large
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 CONNECTIONS_MAX: Final = 10_000  # of callers, at each of the two addresses
+STRANGERS_SHARES: Final = 2  # of the memory, for connections without rights
+# Connections with TLS may take 8 shares. One was measured to take 31 KiB, and 86 KiB after large messages.
+TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
 FILES_RESERVED: Final = (
     512  # of those that the process may open: for its connections to the nodes, its pages, and itself
 )
@@ -36,7 +41,8 @@ FILES_RESERVED: Final = (
 TOO_SLOW: Final = Refusal(
     Code.UNAVAILABLE,
     "REQUEST_INCOMPLETE",
-    f"the request did not arrive whole within {REQUEST_S_MAX} seconds; nothing was written",
+    f"the request did not arrive whole within {REQUEST_S_MAX} seconds, or {STRANGER_S_MAX} while its token is not "
+    "checked; nothing was written",
     retryable=True,
 )
 TOO_LATE: Final = Refusal(
@@ -61,12 +67,16 @@ def make_server(
     *,
     connections_max: int | None = None,
     age_s_max: float = inf,
-    open_bytes_max: int = OPEN_BYTES_MAX,
-    held_bytes_max: int = HELD_BYTES_MAX,
+    find_standing: Callable[[str], Standing] = lambda token: Standing.HAS_RIGHTS,
+    share_bytes: int = SHARE_BYTES_MAX,
+    open_bytes_max: int = SHARE_BYTES_MAX,
+    held_bytes_max: int = 2 * SHARE_BYTES_MAX,
     turns: Turns = NoTurns(),  # noqa: B008
 ) -> GrpcServer:
     """All services, on no port yet. `on_received` sends the calls that have come together. At most `open_bytes_max` are for calls that have come,
-    and `held_bytes_max` for answers that their clients do not take."""
+    and `held_bytes_max` for answers that their clients do not take. `share_bytes` is a share of the process's memory
+    (bankd/node/buffers.py). `find_standing` gets the token of a call, or "".
+    """
     bank = rpc_handlers.methods()
     if is_on():
         from bankd.tracing.gateway import traced
@@ -82,6 +92,8 @@ def make_server(
         too_slow=to_grpc(TOO_SLOW),
         too_many_fields=to_grpc(TOO_MANY_FIELDS),
         too_late=to_grpc(TOO_LATE),
+        no_rights=to_grpc(TOKEN_NEEDED),
+        find_standing=lambda authorization: find_standing(bearer_token(authorization)),
         open_bytes_max=open_bytes_max,
     )
     return GrpcServer(
@@ -90,6 +102,8 @@ def make_server(
         age_s_max=age_s_max,
         on_received=on_received,
         held_bytes_max=held_bytes_max,
+        strangers_bytes_max=STRANGERS_SHARES * share_bytes,
+        tls_connections_max=share_bytes // TLS_CONNECTION_SHARE_BYTES,
         turns=turns,
     )
 

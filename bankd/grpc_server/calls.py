@@ -23,6 +23,14 @@ from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.frames import ErrorCode, ResponseFrames, encode_fields
 from bankd.grpc_server.header_fields import Fields
 from bankd.grpc_server.request_head import HeadTooLarge, joined, read_head
+from bankd.grpc_server.rights import (
+    STRANGER_REQUEST_BYTES_MAX,
+    STRANGER_S_MAX,
+    STRANGER_SENT_BYTES_MAX,
+    FindStanding,
+    Standing,
+    allow_all,
+)
 from bankd.grpc_server.stream import REQUEST_S_MAX, Stream
 
 PREFIX: Final = Struct(">BL")  # of a message: whether it is compressed, and its length
@@ -31,6 +39,7 @@ CALL_BYTES: Final = 1024  # of memory for an open call, without what its client 
 FIELDS_MEMORY: Final = 4  # times the size of header fields, at most: each is several objects
 OPEN_BYTES_MAX: Final = 256 * 2**20  # of memory for all open calls: metadata, and requests that have not arrived whole
 HOST_SHARE: Final = 8  # times what is left, one host may use: nearly all if it is alone, as a proxy's
+STRANGERS_PART: Final = 2  # the calls of strangers have half as much memory as the others, and beside theirs
 UNSENT_BYTES_MAX: Final = 2**20  # of a call with many answers, whose client does not take them
 MESSAGE_CHARS_MAX: Final = 500  # of a status: quoted it has up to 12 times as many, and a frame of header fields 16 KiB
 
@@ -79,10 +88,11 @@ class Method:
 
 @attrs.define(eq=False)
 class Host:
-    """A machine with connections. `open_bytes` is the part of the service's that its calls have."""
+    """A machine with connections. Its numbers are its calls' parts of the service's."""
 
     address: str
     open_bytes: int = 0
+    stranger_bytes: int = 0
 
 
 @attrs.define(eq=False)
@@ -96,8 +106,11 @@ class Service:
     too_slow: Status  # for a request that does not arrive whole within REQUEST_S_MAX
     too_many_fields: Status  # for a call with more than FIELDS_BYTES_MAX
     too_late: Status = Status(Code.DEADLINE_EXCEEDED, "the deadline of the call has passed")
+    no_rights: Status = Status(Code.UNAUTHENTICATED, "a valid token is needed")  # for a large or slow request
+    find_standing: FindStanding = allow_all
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
+    stranger_bytes: int = 0  # of open calls without rights, which `open_bytes` does not count
     hosts: WeakValueDictionary[str, Host] = attrs.field(factory=WeakValueDictionary)
 
     def host_at(self, address: str) -> Host:
@@ -119,6 +132,7 @@ class Call(Stream):
         "_repeating",
         "_responding",
         "_service",
+        "_stranger",
         "fields",
         "host",
         "is_readable",
@@ -147,6 +161,7 @@ class Call(Stream):
         self._open_bytes = 0  # that are counted for it
         self._received = bytearray()  # of messages that are not complete
         self._responding = False
+        self._stranger: bytes | None = None  # its authorization, as long as that is not known to have rights
 
     # What a handler says
 
@@ -164,6 +179,11 @@ class Call(Stream):
 
     def send(self, message: bytes) -> None:
         """Send one of several answers."""
+        if self._stranger is not None and not self.closed and self._standing() is not Standing.HAS_RIGHTS:
+            rights = self.connection.rights
+            rights.sent_bytes += len(message)
+            if rights.sent_bytes > STRANGER_SENT_BYTES_MAX:  # a small question to reflection has a large answer
+                self.fail(self._service.no_room)
         if not self.closed:
             self._begin_response()
             self.connection.send_data(self, _framed(message))
@@ -205,6 +225,10 @@ class Call(Stream):
         else:
             self._method, self.timeout_s, self.missing_bytes = method, head.timeout_s, head.content_length
             self.fields, self._repeating = head.fields, head.repeating
+            rights = self.connection.rights
+            authorization = b"" if self.is_readable else head.fields.get(b"authorization", b"")
+            if authorization != rights.accepted and rights.find(authorization) is not Standing.HAS_RIGHTS:
+                self._stranger = authorization
             self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
     def receive(self, data: bytes) -> None:
@@ -213,6 +237,8 @@ class Call(Stream):
             self._handle(data[PREFIX_BYTES:])  # nearly always
             if self._method.takes_many:
                 self.end()
+            return
+        if self._stranger is not None and self._is_refused_for(len(self._received) + size):
             return
         self._received += data
         if not self._take_room(len(data)):
@@ -236,12 +262,33 @@ class Call(Stream):
 
     def check(self, age_s: int) -> None:
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
-        if self.unsent and is_late:  # a status cannot follow a part of a message
+        standing = self._standing() if age_s > STRANGER_S_MAX else Standing.HAS_RIGHTS
+        is_slow_stranger = standing is not Standing.HAS_RIGHTS
+        if self.unsent and (is_late or is_slow_stranger):  # a status cannot follow a part of a message
             self.connection.reset(self, ErrorCode.CANCEL)
         elif is_late and (self.goes_on or not self.client_ended):
             self.fail(self._service.too_late)
-        elif age_s >= REQUEST_S_MAX and self._awaits_request:
-            self.fail(self._service.too_slow)
+        elif (is_slow_stranger or age_s >= REQUEST_S_MAX) and self._awaits_request:
+            self.fail(self._service.no_rights if standing is Standing.REFUSED else self._service.too_slow)
+
+    def _standing(self) -> Standing:
+        """Look a stranger up again. If it has rights by now, its memory counts among that of the others."""
+        if self._stranger is None:
+            return Standing.HAS_RIGHTS
+        standing = self.connection.rights.find(self._stranger)
+        if standing is Standing.HAS_RIGHTS:
+            size = self._open_bytes
+            self._count(-size)
+            self._stranger = None
+            self._count(size)
+        return standing
+
+    def _is_refused_for(self, request_bytes: int) -> bool:
+        """Fail the call if its caller has no rights and its request is not small. Return whether it has failed."""
+        is_refused = request_bytes > STRANGER_REQUEST_BYTES_MAX and self._standing() is Standing.REFUSED
+        if is_refused:
+            self.fail(self._service.no_rights)
+        return is_refused
 
     @property
     def _awaits_request(self) -> bool:
@@ -278,14 +325,18 @@ class Call(Stream):
     def _handle(self, message: bytes) -> None:
         if self._repeating:  # not before: a few bytes can repeat large fields, and no request may follow
             self.fields = joined(self._repeating)
-        fields = self.fields
+        fields, takes_many = self.fields, self._method.takes_many
+        # A handler may keep the request while the token is checked, so a stranger's counts until the call ends.
+        is_kept = self._stranger is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
+        if is_kept and not self._take_room(len(message)):
+            return
         try:
             self._method.handle(self, message)
         except Exception:  # one call's supervisor: a bug must not end the others
             _log.exception("call_failed method=%s", fields[b":path"].decode())
             self.fail(Status(Code.INTERNAL, "the server failed; its log says why"))
-        if not self._method.takes_many:
-            self._forget_request()
+        if not takes_many:
+            self._forget_request(len(message) if is_kept else 0)
 
     def _take_message(self) -> bytes:
         """Remove the first message with its prefix."""
@@ -311,24 +362,29 @@ class Call(Stream):
             self.fail(Status(Code.UNIMPLEMENTED, why))
             return None
         inflater = zlib.decompressobj(_EITHER_FORMAT)
+        bytes_max = (
+            STRANGER_REQUEST_BYTES_MAX if self._standing() is Standing.REFUSED else self._service.request_bytes_max
+        )
         try:
-            message = inflater.decompress(data, self._service.request_bytes_max + 1)
+            message = inflater.decompress(data, bytes_max + 1)
         except zlib.error:
             message = b""
         if len(message) > self._service.request_bytes_max:
             self.fail(self._service.refuse_size(len(message)))
+        elif len(message) > bytes_max:
+            self.fail(self._service.no_rights)
         elif not inflater.eof or inflater.unused_data:
             self.fail(Status(Code.INTERNAL, f"the request is not compressed with {encoding.decode()}, as it says"))
         else:
             return message
         return None
 
-    def _forget_request(self) -> None:
+    def _forget_request(self, kept_bytes: int = 0) -> None:
         """An answer may take long, and a client may never take it. Until then only the call itself needs memory."""
         self._received.clear()
         self.fields, self._repeating = _NO_FIELDS, ()
         if not self.closed:
-            self._count(CALL_BYTES - self._open_bytes)
+            self._count(CALL_BYTES + kept_bytes - self._open_bytes)
 
     def release(self) -> None:
         self._count(-self._open_bytes)
@@ -337,15 +393,23 @@ class Call(Stream):
         """Count so many bytes more. Return False if there is no room for them: then the call has failed."""
         self._count(size)
         service = self._service
-        if self.host.open_bytes <= HOST_SHARE * (service.open_bytes_max - service.open_bytes):
+        if self._stranger is None:
+            own, left = self.host.open_bytes, service.open_bytes_max - service.open_bytes
+        else:
+            own, left = self.host.stranger_bytes, service.open_bytes_max // STRANGERS_PART - service.stranger_bytes
+        if own <= HOST_SHARE * left:
             return True
         self.fail(service.no_room)
         return False
 
     def _count(self, more: int) -> None:
         self._open_bytes += more
-        self.host.open_bytes += more
-        self._service.open_bytes += more
+        if self._stranger is None:
+            self.host.open_bytes += more
+            self._service.open_bytes += more
+        else:
+            self.host.stranger_bytes += more
+            self._service.stranger_bytes += more
 
 
 def _framed(message: bytes) -> bytes:

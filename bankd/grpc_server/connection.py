@@ -50,6 +50,7 @@ from bankd.grpc_server.frames import (
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX, FieldDecoder, Fields
 from bankd.grpc_server.reader import FrameReader, check_priority, read_settings, without_padding
 from bankd.grpc_server.request_head import Malformed, are_trailers
+from bankd.grpc_server.rights import ConnectionRights, FindStanding, allow_all
 from bankd.grpc_server.stream import STREAM_WINDOW_BYTES, Stream
 
 STREAMS_MAX: Final = 20_000
@@ -79,12 +80,18 @@ PONG_AFTER_BYTES: Final = WINDOW_BYTES_DEFAULT // 4
 
 
 class Http2Connection:
-    def __init__(self, make_stream: Callable[["Http2Connection", int], Stream], on_output: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        make_stream: Callable[["Http2Connection", int], Stream],
+        on_output: Callable[[], None],
+        find_standing: FindStanding = allow_all,
+    ) -> None:
         """`on_output` is called when there is something to send after there was nothing, or when the connection is finished."""
         self.output: list[bytes] = []
         self.streams: dict[int, Stream] = {}
         self.finished = False  # send what is in `output`, and close the connection
         self.held_bytes = 0  # of answers that wait for room in the client's windows
+        self.rights = ConnectionRights(find_standing)
         self.age_s = 0
         self.idle_s = 0  # since it had a call that ends by itself
         self._make_stream = make_stream
@@ -150,6 +157,8 @@ class Http2Connection:
         """Once a second: end calls whose time is over, and continue blocked streams that were tried too often."""
         self.age_s += 1
         self._tries = 0
+        if self.greeted:
+            self.rights.check()
         if self._window_grew:
             self._continue_blocked()
         self._send_pong()
@@ -304,6 +313,7 @@ class Http2Connection:
         """Take what the client sent. If it breaks the protocol, the connection is `finished`."""
         if self.finished:
             return
+        was_greeted = self.reader.greeted
         try:
             for kind, flags, number, body in self.reader.read(data):
                 if kind == HEADERS:
@@ -318,6 +328,8 @@ class Http2Connection:
                 self._continue_blocked()
         except Broken as broken:
             self._fail(broken.code, str(broken))
+        if not was_greeted and self.greeted and not self.rights.has_rights:
+            self.rights.check()  # where everyone may call, no call has to show that
 
     def _take_other(self, kind: int, flags: int, number: int, body: bytes) -> None:
         if kind == WINDOW_UPDATE:

@@ -2,6 +2,13 @@
 
 What one pass of this task receives is handled together: `on_received` is called after it, to send on what the calls of all connections
 need, and each connection's answers leave in one write.
+
+Connections without rights (rights.py) have memory of their own at each address. When that is full, or there is no place
+for a new connection, the oldest of them is closed, of the host that holds most. A caller with rights needs only a few
+round trips to show them, so it is seldom the oldest.
+
+After a restart all clients connect at once, and each is a stranger at first. So while the oldest stranger is starting, further
+connections wait in the kernel. Not during a flood: they would wait behind it.
 """
 
 import socket
@@ -11,7 +18,6 @@ from errno import EADDRNOTAVAIL, EAFNOSUPPORT
 from functools import partial
 from heapq import nlargest
 from math import inf
-from operator import attrgetter
 from random import uniform
 from ssl import SSLContext
 from typing import Any, Final
@@ -23,6 +29,7 @@ from bankd.address import is_loopback, join_address
 from bankd.errors import AddressUnusable
 from bankd.grpc_server.calls import HOST_SHARE, Call, Service
 from bankd.grpc_server.connection import Http2Connection
+from bankd.grpc_server.holdings import Holdings
 from bankd.grpc_server.transport import NoTurns, Transport, Turns
 from bankd.selector import READ, make_selector
 from bankd.tls.session import TlsSession
@@ -30,6 +37,9 @@ from bankd.tls.session import TlsSession
 BACKLOG: Final = 1024  # after a restart all clients connect at once
 ACCEPTS_AT_ONCE: Final = 16  # a TLS handshake takes about a millisecond
 HELD_BYTES_MAX: Final = 512 * 2**20  # of answers that wait for clients, and of frames that have not arrived whole
+STRANGERS_BYTES_MAX: Final = 512 * 2**20  # of connections without rights; the addresses share it evenly
+CROWDED: Final = 3 / 4  # of their memory; the rest is for those to grow that are there
+FLOOD_CLOSED_MIN: Final = 16  # strangers that were closed for room, beyond those that showed rights
 LOOKS_MAX: Final = 4  # for connections that are ready, in one pass
 ENOUGH_READY: Final = 64  # so many are worth a pass of their own
 CHECK_INTERVAL_S: Final = 1.0
@@ -44,16 +54,29 @@ class _Listener:
 
     socket: socket.socket
     tls_context: Callable[[], SSLContext] | None
+    connections_max: int
+    strangers: Holdings[Transport] = attrs.field(factory=Holdings)
     connections: dict[Transport, None] = attrs.field(factory=dict)
     by_host: Counter[str] = attrs.field(factory=Counter)
     refused: int = 0
+    closed_strangers: int = 0  # less those that showed rights, since there was room at a check
 
-    def has_room(self, host: str, connections_max: int) -> bool:
-        return self.by_host[host] < HOST_SHARE * (connections_max - len(self.connections))
+    def has_room(self, host: str) -> bool:
+        return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
+
+    def oldest_stranger(self) -> Transport:
+        return next(iter(self.strangers.of_largest_host()))
+
+    def is_crowded(self, bytes_max: int) -> bool:
+        return self.strangers.sum_bytes > CROWDED * bytes_max
+
+    def should_pause(self, bytes_max: int) -> bool:
+        is_flooded = self.closed_strangers >= FLOOD_CLOSED_MIN
+        return self.is_crowded(bytes_max) and not is_flooded and self.oldest_stranger().is_starting
 
 
 class GrpcServer:
-    """`connections_max` is for each address. Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process
+    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS. Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process
     that has other work."""
 
     def __init__(
@@ -64,10 +87,14 @@ class GrpcServer:
         age_s_max: float = inf,
         on_received: Callable[[], None] = lambda: None,
         held_bytes_max: int = HELD_BYTES_MAX,
+        strangers_bytes_max: int = STRANGERS_BYTES_MAX,
+        tls_connections_max: int | None = None,
         turns: Turns = NoTurns(),  # noqa: B008
     ) -> None:
         self._service = service
         self._connections_max = connections_max
+        self._tls_connections_max = min(connections_max, tls_connections_max or connections_max)
+        self._strangers_bytes_max = strangers_bytes_max
         self._age_s_max = age_s_max
         self._on_received = on_received
         self._held_bytes_max = held_bytes_max
@@ -75,10 +102,9 @@ class GrpcServer:
         self._selector = make_selector()
         self._on_ready: dict[int, Callable[[int], None]] = {}  # by descriptor; gets the events
         self._listeners: list[_Listener] = []
-        self._resting: list[_Listener] = []  # they could not accept: mostly the process has too many open files
+        self._resting: list[_Listener] = []  # they pause, or the process has too many open files
         self._connections: dict[Transport, float] = {}  # and until when they may last
-        self._held_bytes = 0  # by all connections
-        self._held_by_host: Counter[str] = Counter()
+        self._held = Holdings[Transport]()  # by connections with rights
         self._unsent: dict[Transport, None] = {}
         self._is_gathering = False
         self._has_late_output = trio.Event()
@@ -96,7 +122,7 @@ class GrpcServer:
             why = error.strerror or str(error)
             raise AddressUnusable(f"cannot listen on {address}: {why} (set {key} to a free address)") from None
         for one in listening:
-            listener = _Listener(one, tls_context)
+            listener = _Listener(one, tls_context, self._tls_connections_max if tls_context else self._connections_max)
             self._listeners.append(listener)
             self._on_ready[one.fileno()] = partial(self._accept, listener)
             self._selector.register(one.fileno(), READ)
@@ -130,14 +156,12 @@ class GrpcServer:
             self._is_gathering = False
             while self._unsent:
                 self._unsent.popitem()[0].flush()
-            while self._held_bytes > self._held_bytes_max:
-                self._close_largest()
 
-    def _close_largest(self) -> None:
-        """Of the host that holds most, however many connections it has."""
-        host = max(self._held_by_host, key=self._held_by_host.__getitem__)
-        own = [connection for connection in self._connections if connection.host == host]
-        max(own, key=attrgetter("held_bytes")).close()
+    @property
+    def plaintext_clients(self) -> int:
+        """How many clients of gRPC are connected without TLS."""
+        plain = (listener for listener in self._listeners if listener.tls_context is None)
+        return sum(connection.http2.greeted for listener in plain for connection in listener.connections)
 
     async def drain(self) -> None:
         """Accept no more connections, ask clients to connect elsewhere, and wait until every call has its answer. A client shows that it has
@@ -147,9 +171,9 @@ class GrpcServer:
         """
         if self._all_closed is None:
             self._all_closed = trio.Event()
+            self._wake_listeners()
             for listener in self._listeners:
-                if listener not in self._resting:
-                    self._accept(listener, accepts_max=BACKLOG)  # otherwise the kernel resets those that wait
+                self._accept(listener, accepts_max=BACKLOG)  # otherwise the kernel resets those that wait
             self._close_listeners()
             self.together(self._go_away)
         if self._connections:
@@ -178,16 +202,20 @@ class GrpcServer:
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:
         for _ in range(accepts_max):
+            if self._all_closed is None and listener.should_pause(self._strangers_bytes_each):
+                self._rest(listener)
+                return
             try:
                 accepted, place = listener.socket.accept()
             except BlockingIOError:
                 return
             except OSError:
-                self._selector.unregister(listener.socket.fileno())
-                self._resting.append(listener)
+                self._rest(listener)
                 return
             host = place[0].removeprefix("::ffff:")
-            if not listener.has_room(host, self._connections_max):
+            if not listener.has_room(host) and listener.strangers.sum_bytes:
+                listener.oldest_stranger().close()
+            if not listener.has_room(host):
                 listener.refused += 1
                 accepted.close()
                 continue
@@ -199,6 +227,14 @@ class GrpcServer:
             else:
                 self._serve(listener, accepted, host)
 
+    def _rest(self, listener: _Listener) -> None:
+        self._selector.unregister(listener.socket.fileno())
+        self._resting.append(listener)
+
+    def _wake_listeners(self) -> None:
+        while self._resting:
+            self._selector.register(self._resting.pop().socket.fileno(), READ)
+
     def _serve(self, listener: _Listener, accepted: socket.socket, host: str) -> None:
         tls = None if listener.tls_context is None else TlsSession(listener.tls_context(), dials=False)
         descriptor = accepted.fileno()
@@ -206,13 +242,14 @@ class GrpcServer:
         http2 = Http2Connection(
             partial(Call, self._service, self._service.host_at(host), is_readable),
             lambda: self._has_output(connection),
+            self._service.find_standing,
         )
         connection = Transport(
             accepted,
             tls,
             self._selector,
             http2,
-            partial(self._count_held, host),
+            partial(self._count_held, listener),
             lambda: self._closed(listener, connection, descriptor),
             host=host,
             turns=self._turns,
@@ -222,6 +259,7 @@ class GrpcServer:
         listener.by_host[host] += 1
         self._connections[connection] = trio.current_time() + self._age_s_max * uniform(1 - AGE_VARIES, 1 + AGE_VARIES)
         self._unsent[connection] = None
+        self._count_held(listener, connection)
 
     def _has_output(self, connection: Transport) -> None:
         self._unsent[connection] = None
@@ -235,11 +273,29 @@ class GrpcServer:
             self._has_late_output = trio.Event()
             self.together(lambda: None)
 
-    def _count_held(self, host: str, more: int) -> None:
-        self._held_bytes += more
-        self._held_by_host[host] += more
-        if not self._held_by_host[host]:
-            del self._held_by_host[host]
+    @property
+    def _strangers_bytes_each(self) -> int:
+        return self._strangers_bytes_max // max(len(self._listeners), 1)
+
+    def _count_held(self, listener: _Listener, connection: Transport) -> None:
+        """Count what a connection holds now. Close connections, maybe this one, while all together hold too much."""
+        size, is_stranger = connection.held_bytes, connection.is_stranger
+        before = listener.strangers.sum_bytes
+        self._held.set(connection.host, connection, 0 if is_stranger else size)
+        listener.strangers.set(connection.host, connection, connection.base_bytes + size if is_stranger else 0)
+        has_left = not is_stranger and listener.strangers.sum_bytes < before
+        if has_left:
+            self._wake_listeners()
+        if connection.closed:
+            return
+        if has_left:  # it has shown rights
+            listener.closed_strangers = max(listener.closed_strangers - 1, 0)
+        while listener.strangers.sum_bytes > self._strangers_bytes_each:
+            listener.closed_strangers += 1
+            listener.oldest_stranger().close()
+        while self._held.sum_bytes > self._held_bytes_max:
+            own = self._held.of_largest_host()
+            max(own, key=own.__getitem__).close()
 
     def _closed(self, listener: _Listener, connection: Transport, descriptor: int) -> None:
         del self._on_ready[descriptor]
@@ -255,14 +311,15 @@ class GrpcServer:
     async def _check_connections(self) -> None:
         while True:
             await trio.sleep(CHECK_INTERVAL_S)
-            while self._resting:
-                self._selector.register(self._resting.pop().socket.fileno(), READ)
             connections = list(self._connections.items())
             for start in range(0, len(connections), CHECKED_AT_ONCE):
                 self.together(partial(self._check, connections[start : start + CHECKED_AT_ONCE]))
                 await trio.lowlevel.checkpoint()
             for listener in self._listeners:
                 self.together(partial(self._make_room, listener))
+                if not listener.is_crowded(self._strangers_bytes_each):
+                    listener.closed_strangers = 0
+            self._wake_listeners()
 
     def _check(self, connections: Iterable[tuple[Transport, float]]) -> None:
         now = trio.current_time()

@@ -8,17 +8,23 @@ from typing import Final, Protocol
 
 from bankd.errors import TlsFailed
 from bankd.grpc_server.connection import Http2Connection
+from bankd.grpc_server.rights import STRANGER_S_MAX
 from bankd.selector import READ, WRITE, Selector
-from bankd.tls.session import TlsSession
+from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 
 RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then it is the next client's turn
 UNSENT_BYTES_MAX: Final = 2**20  # while more wait for the kernel, nothing more is read from a client that does not read
+BASE_BYTES: Final = 64 * 2**10  # of memory for a connection: its table of header fields, or the state of TLS
+TLS_BUFFERS_BYTES_MAX: Final = 64 * 2**10  # beyond that; they grow with what TLS has carried
+RETRY_BYTES_MAX: Final = 512  # a HelloRetryRequest is shorter, and an answer with a certificate is longer
 
 HANDSHAKE_S_MAX: Final = 10  # after the connection was accepted, however much has come
 # Checks are made once a second.
 QUIET_CHECKS_MAX: Final = 30  # then a client is asked whether it lives. Proxies close connections after a silent minute
 SILENT_CHECKS_MAX: Final = 50  # then it is gone
 FAREWELL_CHECKS_MAX: Final = 2  # for a client to answer that it opens no more streams
+STARTING_CHECKS_MAX: Final = 3  # for a client's next step, when it opens hundreds of connections at once
+STRANGER_CHECKS_MAX: Final = 2 * STRANGER_S_MAX  # then a stranger that was asked to leave is closed
 LINGER_CHECKS_MAX: Final = 5  # for a client to read the last answers, and close its side
 
 _log = logging.getLogger(__name__)
@@ -53,7 +59,7 @@ class NoTurns:
 
 
 class Transport:
-    """`http2` is what it carries. `on_held` is told how many bytes more, or fewer, it holds."""
+    """`http2` is what it carries. `on_held` is called when `held_bytes`, `base_bytes` or `is_stranger` has changed."""
 
     def __init__(
         self,
@@ -61,7 +67,7 @@ class Transport:
         tls: TlsSession | None,
         selector: Selector,
         http2: Http2Connection,
-        on_held: Callable[[int], None],
+        on_held: Callable[["Transport"], None],
         on_closed: Callable[[], None],
         *,
         host: str = "",
@@ -70,6 +76,10 @@ class Transport:
         self.http2 = http2
         self.closed = False
         self.held_bytes = 0  # of answers that wait for the client, and of frames that have not arrived whole
+        self.is_stranger = True  # no caller with rights uses it, as far as is known
+        self.base_bytes = BASE_BYTES  # that a stranger's connection may take beside `held_bytes`
+        self._handshake_bytes = 0  # that this side has sent
+        self._stranger_checks = 0
         self._socket = connected
         self._tls = tls
         self._selector = selector
@@ -101,6 +111,8 @@ class Transport:
             return
         if self._tls is not None:
             data = self._tls.send(data)
+            if not self._tls.established:
+                self._handshake_bytes += len(data)
         if data:
             self._write(data)
         if http2.finished and not self._unsent and not self.closed:
@@ -112,6 +124,8 @@ class Transport:
         self._quiet_checks += 1
         self.http2.check()
         is_late = not self.http2.greeted and self.http2.age_s > HANDSHAKE_S_MAX
+        self._stranger_checks = 0 if self.http2.rights.has_rights else self._stranger_checks + 1
+        is_late |= self._stranger_checks > STRANGER_CHECKS_MAX and not self.http2.streams
         if is_late or self._quiet_checks > (LINGER_CHECKS_MAX if self._lingers else SILENT_CHECKS_MAX):
             self.close()
             return
@@ -121,6 +135,14 @@ class Transport:
             self._leaving_checks += 1
             if self._leaving_checks > FAREWELL_CHECKS_MAX:
                 self.http2.refuse_streams()
+        if self._stranger_checks > STRANGER_S_MAX:
+            self.go_away()
+        self._count_held()
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the connection is new and makes progress, or waits for a server that is busy."""
+        return self.http2.age_s <= HANDSHAKE_S_MAX and (self._waits or self._quiet_checks <= STARTING_CHECKS_MAX)
 
     @property
     def idle_s(self) -> int:
@@ -175,6 +197,8 @@ class Transport:
                 self.http2.receive(data)
             else:
                 self._receive_encrypted(self._tls, data)
+            if not self.http2.rights.has_rights:
+                self.flush()  # so its answers are counted before the next stranger is read
             if len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
                 self._wait_for(WRITE)
             self._count_held()
@@ -241,6 +265,17 @@ class Transport:
 
     def _count_held(self) -> None:
         held_bytes = 0 if self.closed else len(self._unsent) + self.http2.held_bytes + self.http2.reader.held_bytes
-        if held_bytes != self.held_bytes:
-            self._on_held(held_bytes - self.held_bytes)
-            self.held_bytes = held_bytes
+        is_stranger = not (self.closed or self.http2.rights.has_rights)
+        base_bytes = self._estimate_base_bytes() if is_stranger else BASE_BYTES
+        if held_bytes != self.held_bytes or is_stranger is not self.is_stranger or base_bytes != self.base_bytes:
+            self.held_bytes, self.is_stranger, self.base_bytes = held_bytes, is_stranger, base_bytes
+            self._on_held(self)
+
+    def _estimate_base_bytes(self) -> int:
+        """Only a ClientHello can make OpenSSL take much: this server asks clients for no certificate."""
+        tls = self._tls
+        if tls is None or not tls.carried_bytes:
+            return BASE_BYTES
+        if not tls.established and self._handshake_bytes <= RETRY_BYTES_MAX:
+            return SESSION_BYTES_MAX
+        return BASE_BYTES + min(2 * tls.carried_bytes, TLS_BUFFERS_BYTES_MAX)

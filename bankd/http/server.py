@@ -6,6 +6,7 @@ the event loop's time, and everyone else waits:
 - It makes one page at a time, in pieces if it is long, and after each it pauses for nine times as long as that took.
 - It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting for a request
   the longest.
+- A connection that has shown no rights is replaced first, whatever it is doing. After STRANGER_S_MAX it gets no more answers.
 """
 
 import logging
@@ -36,6 +37,7 @@ PAGE_PAUSE_S_MIN: Final = 0.005  # reading a request and writing its response ta
 PAUSES: Final = 9  # times what a page took, or a piece of it
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
+STRANGER_S_MAX: Final = 10.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
 TOO_MANY_STREAMS: Final = Refusal(
@@ -59,6 +61,7 @@ class HttpServer:
         self._connections = 0
         self._streams = 0
         self._waiting: dict[anyio.CancelScope, None] = {}  # connections without a request, the oldest first
+        self._strangers: dict[anyio.CancelScope, None] = {}  # connections that have shown no rights, the oldest first
         self._turn = anyio.Lock()
 
     async def run(self, accept: Callable[[], Awaitable[ByteStream]]) -> None:
@@ -78,7 +81,12 @@ class HttpServer:
         self._connections += 1
         try:
             if self._connections <= CONNECTIONS_MAX or self._end_oldest():
-                await self._converse(stream)
+                with anyio.CancelScope() as place:
+                    self._strangers[place] = None
+                    try:
+                        await self._converse(stream, place)
+                    finally:
+                        self._strangers.pop(place, None)
         except (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream):
             pass  # connections end all the time
         except Exception:  # a fault of the pages must not end a node
@@ -87,10 +95,11 @@ class HttpServer:
             self._connections -= 1
             await anyio.aclose_forcefully(stream)
 
-    async def _converse(self, stream: ByteStream) -> None:
+    async def _converse(self, stream: ByteStream, place: anyio.CancelScope) -> None:
+        leaves_s = anyio.current_time() + STRANGER_S_MAX
         context, owner = self._tls_context(), None
         if context is not None:
-            with self._wait(HANDSHAKE_S_MAX) as patience:
+            with anyio.move_on_after(HANDSHAKE_S_MAX) as patience:
                 try:
                     encrypted = await TLSStream.wrap(
                         stream, server_side=True, ssl_context=context, standard_compatible=False
@@ -107,11 +116,18 @@ class HttpServer:
         connection = HttpConnection(stream)
         while True:
             request = None
-            with self._wait(REQUEST_S_MAX):
-                request = await connection.receive()
+            if place not in self._strangers:
+                with self._wait(REQUEST_S_MAX):
+                    request = await connection.receive()
+            elif anyio.current_time() < leaves_s:
+                with anyio.CancelScope(deadline=leaves_s):
+                    request = await connection.receive()
             if request is None:
                 return
-            await self._respond(connection, request, await self._answer(request, owner))
+            rights = await self._rights(request, owner)
+            if rights is not None:
+                self._strangers.pop(place, None)
+            await self._respond(connection, request, await self._answer(request, owner, rights))
 
     @contextmanager
     def _wait(self, timeout_s: float) -> Iterator[anyio.CancelScope]:
@@ -124,16 +140,16 @@ class HttpServer:
                 self._waiting.pop(scope, None)
 
     def _end_oldest(self) -> bool:
-        """End the connection that has been waiting for a request the longest. False: none is."""
-        oldest = next(iter(self._waiting), None)
+        """End the oldest connection without rights, or else the one that has waited for a request the longest. False: there is none."""
+        candidates = self._strangers or self._waiting
+        oldest = next(iter(candidates), None)
         if oldest is None:
             return False
-        del self._waiting[oldest]
+        del candidates[oldest]
         oldest.cancel()
         return True
 
-    async def _answer(self, request: Request, owner: CertificateName | None) -> Response:
-        rights = await self._rights(request, owner)
+    async def _answer(self, request: Request, owner: CertificateName | None, rights: Rights | None) -> Response:
         async with self._turn:
             response = await _work(lambda: answer(self._pages, request, rights))
             body = response.body

@@ -9,6 +9,7 @@ takes nothing from the others, and callers without rights take nothing from call
 from collections import Counter
 from typing import Final, Protocol
 
+from bankd.node.memory import read_memory
 from bankd.node.sender import UNCOUNTED_BYTES, FrameSender
 from bankd.wire.frames import FrameDecoder
 
@@ -22,6 +23,12 @@ RELIEVED: Final = 7 / 8  # of the limit is used after `Buffers` has made room, s
 def share_bytes(memory_bytes: int) -> int:
     """Return one share of the memory that a process can get. `memory_bytes` is 0 if that is not known."""
     return min(max(memory_bytes // SHARES, SHARE_BYTES_MIN), SHARE_BYTES_MAX) if memory_bytes else SHARE_BYTES_DEFAULT
+
+
+def read_share_bytes(limit_bytes: int | None = None) -> int:
+    """Return one share of the memory that this process can get now. `limit_bytes` is `limits.memory`, if it is set."""
+    memory = read_memory(limit_bytes)
+    return share_bytes(0 if memory is None else memory.used_bytes + memory.left_bytes)
 
 
 class Buffered(Protocol):

@@ -2,6 +2,7 @@
 
 import signal
 
+import attrs
 import grpc
 import pytest
 
@@ -36,6 +37,18 @@ def money(secured):
         bank.create("mine", 100)
         bank.create("b")
         bank.transfer("mine", "b", 1, "t1")
+
+
+@pytest.mark.parametrize("port", ["tls_address", "node_tls_address"])
+def test_large_first_request_needs_a_token_and_succeeds_with_one(secured, port):
+    """The teller's token is new to the gateway, unless another test has used it."""
+    rows = [(f"large-{port}-{row:080}", "mine", "nowhere", 1) for row in range(1000)]
+    place = attrs.evolve(secured, tls_address=getattr(secured, port))
+    for token in ("", UNKNOWN_TOKEN):
+        with place.channel(token) as channel:
+            assert seen(lambda: Bank(channel).submit(rows)) == expect(TOKEN_NEEDED)
+    with place.channel(TOKENS[Role.TELLER]) as channel:
+        assert len(Bank(channel).submit(rows).outcomes) == len(rows)
 
 
 def expect(refusal):

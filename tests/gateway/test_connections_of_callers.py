@@ -10,6 +10,8 @@ import trio
 from bankd.client.options import ClientOptions
 from bankd.gateway import connections
 from bankd.gateway.connections import REFUSALS_MAX, CallerConnections
+from bankd.gateway.health import find_failure
+from bankd.grpc_server.rights import Standing
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
@@ -133,3 +135,23 @@ def test_call_with_a_new_token_is_told_that_the_gateway_shuts_down(node):
 
 def test_token_is_not_passed_on_in_plain_text_to_another_machine():
     assert not CallerConnections(ClientOptions("10.0.0.1:7401")).sends_tokens
+
+
+def test_standing_of_a_token_is_what_a_node_says_about_it_before_any_call(node):
+    node.valid_tokens = {b"good"}
+
+    async def scenario():
+        async with CallerConnections(ClientOptions(node.address)) as made:
+            standings = lambda: [made.find_standing(token) for token in ("good", "bad")]  # noqa: E731
+            assert standings() == [Standing.UNDECIDED] * 2
+            with trio.fail_after(DEADLINE_S):
+                while Standing.UNDECIDED in standings():
+                    await trio.lowlevel.checkpoint()
+            assert standings() == [Standing.HAS_RIGHTS, Standing.REFUSED]
+            await find_failure(made.without_token, made.note_token_needed)
+            assert made.find_standing("") is Standing.REFUSED
+            node.valid_tokens = None
+            await find_failure(made.without_token, made.note_token_needed)
+            assert made.find_standing("") is Standing.HAS_RIGHTS
+
+    trio.run(scenario)

@@ -6,6 +6,7 @@ from urllib.request import urlopen
 
 import grpc
 
+from bankd.client import SyncBankClient
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
 from bankd.grpc_server.frames import GOAWAY, PREFACE, SETTINGS, encode_frame
@@ -35,6 +36,8 @@ def test_node_serves_grpc_and_tells_its_clients_before_it_stops(tmp_path):
             assert next(changes).changes[0].transfer.balance == 60
             metrics = urlopen(f"http://{pages}/metrics").read().decode()
             assert 'bank_gateway_calls_total{method="transfer",result="ok"} 1.0' in metrics
+            with SyncBankClient(node.address) as framed:
+                assert framed.cluster.node_status(node.address).security.plaintext_clients == 2, "it and the channel"
             node.send(signal.SIGTERM)
             assert list(states) == [NOT_SERVING]
             assert list(changes) == []

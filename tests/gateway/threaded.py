@@ -81,7 +81,9 @@ class GatewayThread:
         connections = CallerConnections(options, lambda work: server.together(work))
         self._bank = Counted(connections, self._changed)
         rpc_handlers = RpcHandlers(self._bank, in_flight_max=IN_FLIGHT_MAX)
-        server = make_server(rpc_handlers, HealthService(tuple(SERVICES)), connections.flush)
+        server = make_server(
+            rpc_handlers, HealthService(tuple(SERVICES)), connections.flush, find_standing=connections.find_standing
+        )
         self.address = f"127.0.0.1:{server.listen('127.0.0.1:0', 'gateway.listen')}"
         async with connections, trio.open_nursery() as serving:
             serving.start_soon(server.run)

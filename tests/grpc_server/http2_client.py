@@ -63,6 +63,7 @@ class Client:
         self.server = Http2Connection(
             lambda connection, number: Call(self.service, self.service.host_at(self.host), False, connection, number),
             lambda: None,
+            lambda authorization: self.service.find_standing(authorization),
         )
         self.answers = defaultdict(Answer)
         self.frames = []  # that came, and belong to no call

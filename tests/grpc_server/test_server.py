@@ -147,7 +147,7 @@ async def test_header_fields_that_do_not_end_cost_the_host_that_sends_most_of_th
             await open_streams.enter_async_context(other)
             await other.send_all(GREETING + begun)
         with trio.fail_after(10):
-            while len(made._connections) == 4 or made._held_bytes < 39_000:
+            while len(made._connections) == 4 or made._held.sum_bytes < 39_000:
                 await trio.lowlevel.checkpoint()
         assert sorted(connection.host for connection in made._connections) == [HOST, "127.0.0.2", "127.0.0.2"]
 
@@ -171,7 +171,9 @@ async def test_one_host_leaves_room_for_the_connections_of_others(client):
             return not await connected.receive_some()
         return True
 
-    async with AsyncExitStack() as open_streams, serving(client) as (made, _):  # which is the first of ten connections
+    async with AsyncExitStack() as open_streams, serving(client) as (made, first):  # of ten connections
+        await first.send_all(GREETING)
+        await first.receive_some()
         assert [await is_refused(HOST) for _ in range(10)] == [False] * 8 + [True] * 2
         assert not await is_refused("127.0.0.2")
 
@@ -196,7 +198,7 @@ def test_client_that_never_greets_is_closed_however_often_it_sends_something():
     ours, theirs = socket.socketpair()
     with closing(ours), closing(theirs), closing(make_selector()) as selector:
         http2 = Http2Connection(lambda connection, number: None, lambda: None)
-        checked = Transport(ours, None, selector, http2, lambda more: None, lambda: None)
+        checked = Transport(ours, None, selector, http2, lambda changed: None, lambda: None)
         for place in range(HANDSHAKE_S_MAX + 1):
             assert not checked.closed
             theirs.send(PREFACE[place : place + 1])
@@ -210,7 +212,7 @@ def test_silent_client_is_asked_whether_it_lives_and_then_closed(client):
     ended = []
     with closing(ours), closing(theirs), closing(make_selector()) as selector:
         http2 = Http2Connection(lambda connection, number: None, lambda: None)
-        checked = Transport(ours, None, selector, http2, lambda more: None, partial(ended.append, "closed"))
+        checked = Transport(ours, None, selector, http2, lambda changed: None, partial(ended.append, "closed"))
         theirs.send(GREETING)
         checked.on_ready(READ)
         checked.flush()
@@ -230,7 +232,7 @@ def test_place_of_a_closed_connection_is_free_although_its_calls_fail(client):
     ours, theirs = socket.socketpair()
     ended = []
     with closing(ours), closing(theirs), closing(make_selector()) as selector:
-        checked = Transport(ours, None, selector, client.server, lambda more: None, partial(ended.append, "closed"))
+        checked = Transport(ours, None, selector, client.server, lambda changed: None, partial(ended.append, "closed"))
         client.send(client.call(1, LATER, b""))
         client.waiting[0][0].on_cancel = lambda: 1 // 0
         with pytest.raises(ZeroDivisionError):
@@ -332,7 +334,7 @@ def test_client_that_ends_while_the_server_waits_only_for_room_is_closed(client,
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
     with closing(ours), closing(make_selector()) as selector:
-        checked = Transport(ours, None, selector, client.server, lambda more: None, lambda: None)
+        checked = Transport(ours, None, selector, client.server, lambda changed: None, lambda: None)
         client.server.write(bytes(2**22))
         checked.flush()
         theirs.send(encode_frame(PING, 0, 0, bytes(8)))

@@ -12,7 +12,7 @@ from bankd.auth import roles
 from bankd.auth.roles import Rights, Role
 from bankd.http.connection import HEAD_BYTES_MAX, SEND_S_MAX
 from bankd.http.pages import CONNECTIONS_MAX, Response, json_response, text_response
-from bankd.http.server import ACCEPT_PAUSE_S, PAGE_PAUSE_S_MIN, REQUEST_S_MAX, STREAMS_MAX, HttpServer
+from bankd.http.server import ACCEPT_PAUSE_S, PAGE_PAUSE_S_MIN, REQUEST_S_MAX, STRANGER_S_MAX, STREAMS_MAX, HttpServer
 from bankd.node.pages import TrioStream
 from tests.http.asking import Asker
 
@@ -151,6 +151,29 @@ async def test_connection_that_asks_nothing_gives_way_to_a_new_one(autojump_cloc
             await silent[1].stream.receive()
 
 
+async def test_connection_without_rights_has_little_time_however_often_it_asks(autojump_clock):
+    async with serving() as visitors:
+        stranger, scraper = visitors.connect(), visitors.connect()
+        await scraper.get("/secret", token="op")
+        for _ in range(3):
+            assert (await stranger.get("/open")).status == 200
+            await trio.sleep(0.4 * STRANGER_S_MAX)
+        with trio.fail_after(0.1), pytest.raises(anyio.EndOfStream):
+            await stranger.stream.receive()
+        await trio.sleep(REQUEST_S_MAX / 2)
+        assert (await scraper.get("/secret", token="op")).status == 200
+
+
+async def test_busy_connections_without_rights_keep_no_caller_with_rights_out(autojump_clock):
+    async with serving() as visitors:
+        scraper = visitors.connect()
+        await scraper.get("/secret", token="op")
+        for _ in range(CONNECTIONS_MAX + 1):
+            await visitors.connect().stream.send(b"GET /open HTTP/1.1\r\nhost: n1\r\n\r\n" * 100)
+        for asker in (visitors.connect(), scraper):
+            assert (await asker.get("/secret", token="op")).status == 200
+
+
 async def test_reader_that_takes_nothing_is_cut_off(autojump_clock):
     class Stuck(TrioStream):
         async def send(self, item):
@@ -174,8 +197,9 @@ async def ask_in_vain(asker):
 
 async def test_stream_goes_on_until_its_reader_leaves_and_there_are_not_too_many(autojump_clock):
     async with serving() as visitors:
-        readers = [visitors.connect() for _ in range(STREAMS_MAX)]
-        for reader in readers:
+        readers = []
+        for _ in range(STREAMS_MAX):
+            readers.append(reader := visitors.connect())
             await reader.send(h11.Request(method="GET", target="/live", headers=[("host", "n1")]))
             await reader.send(h11.EndOfMessage())
             assert (await reader.receive()).status_code == 200

@@ -1,0 +1,51 @@
+"""Tell callers with rights from strangers, who get small requests, little time, and memory of their own.
+
+Handlers decide what a call may do. This decides only what the server keeps for a call, before any handler sees it.
+A proxy sends the calls of many callers on one connection, so each call has a standing of its own.
+"""
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Final
+
+STRANGER_S_MAX: Final = 10  # for a request to arrive, for an answer to be read, and until a connection must leave
+STRANGER_REQUEST_BYTES_MAX: Final = 16 * 2**10
+STRANGER_SENT_BYTES_MAX: Final = 2**19  # of answers to the streams of one connection, in a second
+
+
+class Standing(Enum):
+    HAS_RIGHTS = auto()
+    UNDECIDED = auto()  # a stranger whose request may be large: its token is being checked
+    REFUSED = auto()
+
+
+FindStanding = Callable[[bytes], Standing]  # by the value of `authorization`; b"" if a call has none
+
+
+def allow_all(authorization: bytes) -> Standing:
+    return Standing.HAS_RIGHTS
+
+
+class ConnectionRights:
+    """What the calls on one connection have shown."""
+
+    def __init__(self, find_standing: FindStanding) -> None:
+        self.has_rights = False  # a caller with rights uses the connection
+        self.accepted: bytes | None = None  # an authorization that needs no look-up until the next check
+        self.sent_bytes = 0  # to strangers, since the last check
+        self._find_standing = find_standing
+        self._proof = b""  # the latest authorization with rights, or else the latest one
+
+    def find(self, authorization: bytes) -> Standing:
+        standing = self._find_standing(authorization)
+        if standing is Standing.HAS_RIGHTS:
+            self.has_rights, self.accepted, self._proof = True, authorization, authorization
+        elif not self.has_rights:
+            self._proof = authorization
+        return standing
+
+    def check(self) -> None:
+        """Look the caller up again, once a second: its token may have been accepted or revoked since."""
+        self.accepted, self.sent_bytes = None, 0
+        if self.find(self._proof) is Standing.REFUSED:
+            self.has_rights = False
