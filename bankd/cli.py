@@ -3,15 +3,17 @@
 COMMANDS lists every command. Each imports its modules when it runs, so `--help` is fast.
 
 `main` is the only place that catches `NodeError`. It prints `error: REASON: sentence` on stderr and returns the exit code of the
-error. Any other exception is a bug: its stack is printed, and the exit code is 10.
+error. A lack of memory, and a file or a resource that the system refuses, get such a line, too. Any other exception is
+a bug: its stack is printed, and the exit code is 10.
 """
 
 import argparse
+import errno
 import sys
 import traceback
 from collections.abc import Sequence
 from contextlib import nullcontext
-from typing import Final
+from typing import ClassVar, Final
 
 from bankd import __version__
 from bankd.commandline.output import Output, Stdout, complain, discard_output, show, suggestion, tell
@@ -21,8 +23,21 @@ from bankd.commands.callers import CERT, TOKEN
 from bankd.commands.data import CHECK_HISTORY, FORCE_NEW_CLUSTER, INSPECT, RECOVER, RESTORE, VERIFY
 from bankd.commands.nodes import CHECK, DEMO, GATEWAY, INIT, SERVE
 from bankd.commands.services import HEALTHCHECK, UNIT
-from bankd.errors import ConfigInvalid, Exit, NodeError, OutOfMemory
+from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory
+from bankd.file_errors import explain
 from bankd.simulator.campaign import command as simulator
+
+# Other errors that name no file, such as EBADF and EINVAL, point to a mistake of ours.
+FAULTS_OF_THE_SYSTEM: Final = frozenset(
+    {errno.ENOENT, errno.EACCES, errno.EPERM, errno.EROFS, errno.EIO}
+    | {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE}
+)
+
+
+class SystemRefused(NodeError):
+    """The operating system refused something for which it names no file."""
+
+    reason: ClassVar[str] = "SYSTEM_REFUSED"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -50,9 +65,23 @@ def main(argv: Sequence[str] | None = None) -> int:
         if is_lack_of_memory(error):
             complain(OutOfMemory.reason, str(OutOfMemory()))
             return OutOfMemory.exit_code
+        if (refusal := refusal_of_system(error)) is not None:
+            complain(refusal.reason, str(refusal))
+            return refusal.exit_code
         tell(traceback.format_exc())
         complain("INTERNAL", f"{type(error).__name__}: {error} (this is a bug in bankd; please report the lines above)")
         return Exit.INTERNAL
+
+
+def refusal_of_system(error: BaseException) -> NodeError | None:
+    """Return what to report for an error of the operating system that no command has explained. None: it is a bug."""
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    if not isinstance(error, OSError):
+        return None
+    if error.filename is not None:
+        return FileUnusable(f"{error.filename} cannot be used: {explain(error)}")
+    return SystemRefused(explain(error)) if error.errno in FAULTS_OF_THE_SYSTEM else None
 
 
 def is_lack_of_memory(error: BaseException | None) -> bool:

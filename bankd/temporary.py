@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.errors import FileUnusable
+from bankd.file_errors import unwritable
 from bankd.os_files import O_BINARY, lock_file, sync_file
 
 LOCKS: Final = f"*.bankd-{'[0-9a-f]' * 8}.lock"
@@ -102,7 +103,7 @@ def _writing(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise FileUnusable(f"{path} cannot be written: {error.strerror}") from None
+        raise unwritable(path, error) from None
 
 
 def _write_new(path: Path, content: bytes, mode: int) -> None:

@@ -29,25 +29,27 @@ MAY_IMPORT = {
     "core.replica": VALUES | {"core.ledger", "core.raft"},
     "pb": frozenset(),
     "wire": VALUES | CORE | {"pb"},
-    "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "os_files", "pb"},
+    "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "file_errors", "os_files", "pb"},
     "textfile": frozenset(),
     "os_files": frozenset(),
-    "temporary": frozenset({"errors", "os_files"}),
+    "file_errors": frozenset({"errors", "units"}),
+    "temporary": frozenset({"errors", "file_errors", "os_files"}),
     "selector": frozenset(),
     "service_manager": frozenset(),
-    "tls": VALUES,
+    "tls": VALUES | {"file_errors"},
     "auth": VALUES | {"core.ledger", "wire.methods"},
     "http": VALUES | {"auth", "tls"},
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
-    "config": frozenset({"address", "errors", "textfile", "types", "units"}),
-    "commandline": VALUES,
-    "snapshot": VALUES | CORE | {"config", "os_files", "temporary", "wire", "storage"},
+    "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),
+    "commandline": VALUES | {"file_errors"},
+    "snapshot": VALUES | CORE | {"config", "file_errors", "os_files", "temporary", "wire", "storage"},
     "node": VALUES
     | CORE
     | {
         "auth",
         "cluster_view",
         "config",
+        "file_errors",
         "http",
         "selector",
         "service_manager",
@@ -79,14 +81,27 @@ MAY_IMPORT = {
     "local": frozenset({"demo"}),
     "offline": VALUES
     | CORE
-    | {"auth", "client", "config", "commandline", "node", "snapshot", "storage", "temporary", "tls", "wire"},
+    | {
+        "auth",
+        "client",
+        "config",
+        "commandline",
+        "file_errors",
+        "node",
+        "snapshot",
+        "storage",
+        "temporary",
+        "tls",
+        "wire",
+    },
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
     | {"config", "node.address_book", "node.data_loss", "simulator.history", "snapshot", "storage", "wire"},
-    "simulator.campaign": VALUES | {"commandline", "simulator.history", "simulator.world"},
-    "commands": VALUES | {"config", "commandline", "demo", "gateway", "node", "offline", "simulator", "tracing"},
-    "cli": VALUES | {"commandline", "commands", "simulator"},
+    "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
+    "commands": VALUES
+    | {"config", "commandline", "demo", "file_errors", "gateway", "node", "offline", "simulator", "tracing"},
+    "cli": VALUES | {"commandline", "commands", "file_errors", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
     | {

@@ -23,6 +23,7 @@ from bankd.auth.roles import Rights, Role
 from bankd.errors import ConfigInvalid
 from bankd.types import AccountId
 
+FILE_BYTES_MAX: Final = 4 * 1024 * 1024  # some ten thousand callers
 TOKEN_BYTES: Final = 32
 TOKEN_START: Final = "bank_"  # tools that search for leaked secrets find it by this
 NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import ClassVar, ParamSpec, TextIO
 
 from bankd.errors import Exit, FileUnusable, NodeError
+from bankd.file_errors import unwritable
 
 P = ParamSpec("P")
 
@@ -149,6 +150,14 @@ def show(text: str, *, end: str = "\n") -> None:
         discard_output(sys.stdout)
 
 
+def show_outcome(text: str) -> None:
+    """Show what a command has changed. If that raises OutputUnusable, the error says that the change is made."""
+    try:
+        show(text)
+    except OutputUnusable as error:
+        raise OutputUnusable(f"{error} (the command has done its work, and need not be repeated)") from None
+
+
 def tell(text: str, *, to: TextIO | None = None) -> None:
     """Write to stderr, or to another stream for people, as it is and immediately. Never fails."""
     stream = to or sys.stderr
@@ -198,7 +207,3 @@ def require_writable(file: Path) -> None:
             file.unlink()
     except OSError as error:
         raise unwritable(file, error) from None
-
-
-def unwritable(file: Path, error: OSError) -> FileUnusable:
-    return FileUnusable(f"{file} cannot be written: {error.strerror}")

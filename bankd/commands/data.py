@@ -15,9 +15,10 @@ from bankd.commands.options import (
     warn_of_unused_overrides,
 )
 from bankd.config import Role
-from bankd.errors import FileUnusable
+from bankd.file_errors import read_small_file, unreadable
 
 INDEX_MAX: Final = 2**63 - 1
+TOKEN_FILE_BYTES_MAX: Final = 4096
 PPM: Final = 1_000_000
 
 
@@ -47,7 +48,7 @@ def check_history(options: argparse.Namespace) -> int:
         with open(options.file, "rb") as file:
             records = list(read_history(file, options.file))
     except OSError as error:
-        raise FileUnusable(f"{options.file} cannot be read: {error.strerror}") from None
+        raise unreadable(options.file, error) from None
     drift_ppm_max = DRIFT_PPM_MAX if options.drift is None else options.drift
     judgement = judge(records, options.checker, drift_ppm_max=drift_ppm_max)
     output = Output()
@@ -181,12 +182,10 @@ def recover(options: argparse.Namespace) -> int:
 
 
 def read_token(path: Path) -> str:
-    try:
-        return path.read_text(encoding="ascii").strip()
-    except OSError as error:
-        raise UsageError(f"{path} cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError:
-        raise UsageError(f"{path} holds no token") from None
+    token = read_small_file(path, TOKEN_FILE_BYTES_MAX).strip()
+    if not token or not token.isascii():
+        raise UsageError(f"{path} holds no token")
+    return token.decode()
 
 
 RECOVER: Final = Command(

@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from bankd.commandline.output import Output, show
 from bankd.commandline.parser import Command, Parser, whole
 from bankd.commands.options import UNUSED_BY_GATEWAYS, UNUSED_BY_NODES, declare_config, load, warn_of_unused_overrides
 from bankd.config import Role
@@ -87,7 +88,7 @@ def check(options: argparse.Namespace) -> int:
 
             load_files(config)
     except (ConfigInvalid, CertificateUnusable) as invalid:
-        print(invalid)  # what was asked for, so stdout
+        Output().attempt(show, str(invalid))  # It is what was asked for, so it goes to stdout.
         return invalid.exit_code
     print("\n".join(shown(loaded)) if options.print else f"{options.config}: no faults")
     if loaded.config.node.data_dir:

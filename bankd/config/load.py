@@ -20,6 +20,7 @@ from bankd.config.conflicts import Conflict, conflicts
 from bankd.config.kinds import InvalidValue, quoted
 from bankd.config.settings import SETTINGS, Config, Role, build
 from bankd.errors import ConfigInvalid
+from bankd.file_errors import explain
 from bankd.textfile import NotText, decode
 
 ENVIRON_PREFIX: Final = "BANKD_"
@@ -211,7 +212,7 @@ def read_text(path: str) -> str:
         text = decode(content)
     except OSError as error:
         raise ConfigInvalid(
-            [f"{path}: cannot be read: {error.strerror} (`bankd init` writes a file to start from)"]
+            [f"{path}: cannot be read: {explain(error, '`bankd init` writes a file to start from')}"]
         ) from None
     except NotText as error:
         text = content.decode("cp1252", errors="replace")

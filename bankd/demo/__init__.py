@@ -47,7 +47,7 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
             if gateway:
                 cluster.start_gateway()
             show(cluster) if tour else play(cluster, kept=keep is not None)
-    except (ClusterFailed, TourFailed, BankError, OSError) as error:
+    except (ClusterFailed, TourFailed, BankError) as error:
         raise DemoFailed(str(error)) from None
     if tour:
         print(f"Everything is stopped. To move money by hand in such a cluster, type: {program('bankd')} demo")

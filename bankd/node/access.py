@@ -17,11 +17,12 @@ from typing import Final
 
 import trio
 
-from bankd.auth.callers import Callers, hash_token, parse_callers
+from bankd.auth.callers import FILE_BYTES_MAX, Callers, hash_token, parse_callers
 from bankd.auth.roles import UNAUTHENTICATED, Rights, Role
 from bankd.config import Config
 from bankd.core.versions import CALLS_CHECKED_SINCE, CLUSTER_VERSION_FIRST
 from bankd.errors import ConfigInvalid, Refusal
+from bankd.file_errors import explain
 from bankd.node.tls_stream import TlsStream
 from bankd.status import AuthMode
 from bankd.tls.names import CertificateName, Holder
@@ -29,7 +30,6 @@ from bankd.wire.hello import Hello
 
 log = logging.getLogger(__name__)
 
-FILE_BYTES_MAX: Final = 4 * 1024 * 1024  # some ten thousand callers
 
 EVERYTHING: Final = Rights(Role.ADMIN)
 
@@ -68,7 +68,7 @@ class Access:
             with Path(self._path).open("rb") as file:
                 content = file.read(FILE_BYTES_MAX + 1)
         except OSError as error:
-            why = f"cannot be read: {error.strerror} (copy it here, or make it with bankd token add)"
+            why = f"cannot be read: {explain(error, 'copy it here, or make it with bankd token add')}"
             raise ConfigInvalid([f"{self._path} {why}"]) from None
         if len(content) > FILE_BYTES_MAX:
             raise ConfigInvalid([f"{self._path} has more than {FILE_BYTES_MAX >> 20} MiB (revoke callers)"])

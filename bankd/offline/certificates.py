@@ -21,11 +21,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bankd.address import split_address
-from bankd.commandline.output import tell
+from bankd.commandline.output import show_outcome, tell
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
+from bankd.file_errors import read_small_file, unwritable
 from bankd.temporary import replace_files
+from bankd.tls.credentials import FILE_BYTES_MAX
 from bankd.tls.names import SCHEME, CertificateName, Holder
 
 CA: Final = "ca"  # the name of its files
@@ -232,7 +234,7 @@ def _former_hosts(path: Path) -> list[str]:
 def _report(stem: Path, issued: Issued, owner: str, next_step: str) -> None:
     hosts, until = _hosts_in(issued.certificate), issued.certificate.not_valid_after_utc
     reached = f", for {' and '.join(hosts)}" if hosts else ""
-    print(f"{stem}.pem and .key written: {owner}, valid until {until:%Y-%m-%d}{reached} (next: {next_step})")
+    show_outcome(f"{stem}.pem and .key written: {owner}, valid until {until:%Y-%m-%d}{reached} (next: {next_step})")
 
 
 def read_ca(directory: Path) -> tuple[Issued, str]:
@@ -242,20 +244,26 @@ def read_ca(directory: Path) -> tuple[Issued, str]:
       FileUnusable: there is none.
     """
     path = directory / f"{CA}.pem"
+    key_path = path.with_suffix(".key")
+    pem = read_small_file(path, FILE_BYTES_MAX, "make the CA first: bankd cert ca CLUSTER")
+    key_pem = read_small_file(key_path, FILE_BYTES_MAX, "run this where the key of the CA is kept")
     try:
-        certificate = x509.load_pem_x509_certificate(path.read_bytes())
-        key = serialization.load_pem_private_key(path.with_suffix(".key").read_bytes(), password=None)
+        certificate = x509.load_pem_x509_certificate(pem)
+    except ValueError:
+        raise FileUnusable(f"{path} holds no whole certificate (put the right one back)") from None
+    try:
+        key = serialization.load_pem_private_key(key_pem, password=None)
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        [uri] = names.get_values_for_type(x509.UniformResourceIdentifier)
-    except OSError as error:
-        raise FileUnusable(
-            f"{error.filename} cannot be read: {error.strerror} (make the CA first: bankd cert ca CLUSTER)"
-        ) from None
-    except (ValueError, TypeError, x509.ExtensionNotFound):  # TypeError: the key has a password
-        raise FileUnusable(f"{path} and .key were not made by bankd cert ca (use --dir for its folder)") from None
+    except ValueError:
+        raise FileUnusable(f"{key_path} holds no whole private key (put the right one back)") from None
+    except (TypeError, x509.ExtensionNotFound):  # TypeError: the key has a password
+        names = x509.SubjectAlternativeName([])
+    uris = names.get_values_for_type(x509.UniformResourceIdentifier)
+    if len(uris) != 1:
+        raise FileUnusable(f"{path} and .key were not made by bankd cert ca (use --dir for its folder)")
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
-        raise FileUnusable(f"{path.with_suffix('.key')} is not the key of {path} (put the right one back)")
-    return Issued(certificate, key), uri.removeprefix(SCHEME)
+        raise FileUnusable(f"{key_path} is not the key of {path} (put the right one back)")
+    return Issued(certificate, key), uris[0].removeprefix(SCHEME)
 
 
 def _write(directory: Path, issued: Mapping[str, Issued], *, replace: bool) -> None:
@@ -270,5 +278,5 @@ def _write(directory: Path, issued: Mapping[str, Issued], *, replace: bool) -> N
     except FileExistsError:
         raise FileUnusable(f"{directory} is not a folder (name another one with --dir)") from None
     except OSError as error:
-        raise FileUnusable(f"{error.filename} cannot be written: {error.strerror}") from None
+        raise unwritable(error.filename, error) from None
     replace_files(files)

@@ -6,13 +6,16 @@ place in a file, that is damage like any other, and is reported with its offset.
 
 import errno
 import os
+import stat
 from contextlib import closing
 from pathlib import Path
 from typing import Final
 
 import attrs
 
-from bankd.snapshot.files import open_read_only, unusable
+from bankd.errors import FileUnusable
+from bankd.file_errors import unreadable
+from bankd.snapshot.files import open_read_only
 
 # Only Linux has EUCLEAN, with which a file system reports damage of its own structures.
 _DISK_ERRNOS: Final = (errno.EIO, errno.EBADMSG, getattr(errno, "EUCLEAN", errno.EIO))
@@ -40,6 +43,8 @@ def read_file(path: Path) -> bytes:
     offset = 0
     try:
         with open(path, "rb", buffering=0) as file:
+            if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):  # A device may have no end.
+                raise FileUnusable(f"{path} is not a file (check the path)")
             try:
                 return file.readall()
             except OSError:
@@ -48,7 +53,7 @@ def read_file(path: Path) -> bytes:
     except OSError as error:
         if error.errno in _DISK_ERRNOS:
             raise Unreadable(offset, str(error.strerror)) from error
-        raise unusable(path, error) from error
+        raise unreadable(path, error) from error
 
 
 def is_directory(path: Path) -> bool:
@@ -56,7 +61,7 @@ def is_directory(path: Path) -> bool:
     try:
         return path.is_dir()
     except OSError as error:
-        raise unusable(path, error) from error
+        raise unreadable(path, error) from error
 
 
 def first_bytes(path: Path, size: int) -> bytes:
@@ -73,4 +78,4 @@ def list_names(directory: Path) -> list[str]:
     try:
         return sorted(os.listdir(directory))
     except OSError as error:
-        raise unusable(directory, error) from error
+        raise unreadable(directory, error) from error

@@ -22,7 +22,7 @@ from typing import ClassVar, Final
 import attrs
 
 from bankd.client import SyncBankClient
-from bankd.commandline.output import warn_ignored
+from bankd.commandline.output import show, show_outcome, warn_ignored
 from bankd.commandline.terminal import confirm
 from bankd.config import Config
 from bankd.core.ledger.core import Ledger
@@ -94,7 +94,7 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
             finish_replacement(disk, path)
         survivor = check_survivor(config)
         require_lost_quorum(survivor)
-        print("\n".join(_warnings(survivor, path)), flush=True)
+        show("\n".join(_warnings(survivor, path)))
         if dry_run:
             return Exit.OK
         name = survivor.identity.cluster
@@ -109,7 +109,7 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
         identity = create_cluster(survivor, config, disk, lambda: secrets.randbits(64))
     finally:
         lock.close()
-    print("\n" + "\n".join(_result_lines(survivor, identity, path)))
+    show_outcome("\n" + "\n".join(_result_lines(survivor, identity, path)))
     return Exit.OK
 
 

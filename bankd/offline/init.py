@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.address import is_loopback, is_unspecified, join_address, split_address
+from bankd.commandline.output import show_outcome
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import MEMBERS_MAX, InvalidValue, parse_name
 from bankd.config.render import annotated_file
@@ -45,7 +46,7 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
         values = {name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)}
     shared = {"cluster.name": cluster}
     write_new({name: annotated_file(shared | own) for name, own in values.items()})
-    print("\n".join(next_steps(list(values), list(members), cluster, has_tls=has_tls)))
+    show_outcome("\n".join(next_steps(list(values), list(members), cluster, has_tls=has_tls)))
     return Exit.OK
 
 

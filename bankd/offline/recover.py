@@ -24,6 +24,7 @@ import attrs
 import trio
 
 from bankd.client import BankClient, SyncBankClient
+from bankd.commandline.output import show_outcome
 from bankd.commandline.terminal import MembershipProgress, Progress, confirm
 from bankd.config import Config
 from bankd.errors import BankError, DataDirUnusable, Exit, JoinRefused, NodeError, NotAllowed
@@ -93,7 +94,7 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
     voters = reports[0].voters
     urgent = " now: a cluster of two voters needs both" if len(voters) == 2 and name in voters else ""
     role = "votes" if name in voters else "is a learner"
-    print(f"{name} {role}: the voters are {' '.join(voters)}\nnext: start it with `bankd serve CONFIG`{urgent}")
+    show_outcome(f"{name} {role}: the voters are {' '.join(voters)}\nnext: start it with `bankd serve CONFIG`{urgent}")
     return Exit.OK
 
 

@@ -23,6 +23,7 @@ from typing import Final
 
 import attrs
 
+from bankd.commandline.output import show_outcome
 from bankd.config import Config
 from bankd.core.raft.messages import Configuration
 from bankd.errors import ConfigInvalid, Exit, FileUnusable
@@ -64,7 +65,9 @@ def run(file: Path, config: Config, *, as_table: bool) -> int:
             restored = restore(backup, config, OsDisk(), lambda: secrets.randbits(64))
     except SnapshotDamaged as damage:
         raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
-    print("\n".join(_as_text(restored, file, config)) if as_table else json.dumps(_as_json(restored, file, config)))
+    show_outcome(
+        "\n".join(_as_text(restored, file, config)) if as_table else json.dumps(_as_json(restored, file, config))
+    )
     return Exit.OK
 
 

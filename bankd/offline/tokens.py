@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from bankd.auth.callers import NAME, TOKEN_BYTES, Callers, hash_token, make_token, parse_callers
+from bankd.auth.callers import FILE_BYTES_MAX, NAME, TOKEN_BYTES, Callers, hash_token, make_token, parse_callers
 from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
 from bankd.errors import Exit, FileUnusable
+from bankd.file_errors import read_small_file
 from bankd.temporary import replace_files, replacing
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"
@@ -127,11 +128,13 @@ def _header(name: str) -> str:
 
 def _read(file: Path, *, missing_ok: bool = False) -> tuple[str, Callers]:
     try:
-        text = file.read_text(encoding="utf-8")
-    except FileNotFoundError:
+        text = read_small_file(file, FILE_BYTES_MAX).decode().replace("\r\n", "\n")
+    except FileUnusable as error:
+        if not isinstance(error.__cause__, FileNotFoundError):
+            raise
         if not missing_ok:
             raise FileUnusable(f"{file} does not exist (bankd token add makes it; --file names another one)") from None
         text = ""
-    except (OSError, UnicodeDecodeError) as error:
-        raise FileUnusable(f"{file} cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
+    except UnicodeDecodeError:
+        raise FileUnusable(f"{file} cannot be read: it is not UTF-8") from None
     return text, parse_callers(text, str(file))

@@ -26,7 +26,12 @@ OpenFile = Callable[[Path], DiskFile]  # for reading; raises FileUnusable
 
 
 def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> DiskFile:
-    """Open a history file that a snapshot lists, and does not contain. Raises SnapshotDamaged: it is not there, or has another length."""
+    """Open a history file that a snapshot lists, and does not contain.
+
+    Raises:
+      SnapshotDamaged: it is not there, or has another length.
+      FileUnusable: this user may not read it.
+    """
     name = file_name(file)
     path = next(
         (one for one in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if one.exists()), None
@@ -36,10 +41,12 @@ def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> Disk
     try:
         found = open_file(path)
     except FileUnusable as error:
+        if isinstance(error.__cause__, PermissionError):  # The backup may well be sound.
+            raise
         raise damaged(path, 0, f"to be readable ({error})") from error
-    if found.size() != file.size_bytes:
+    if (size_bytes := found.size()) != file.size_bytes:
         found.close()
-        raise damaged(path, 0, f"{file.size_bytes} bytes, not {found.size()}")
+        raise damaged(path, 0, f"{file.size_bytes} bytes, not {size_bytes}")
     return found
 
 

@@ -23,6 +23,7 @@ from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.state_blocks import Block
 from bankd.core.raft.messages import Configuration
 from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
+from bankd.file_errors import unreadable, unwritable
 from bankd.os_files import O_BINARY
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
@@ -113,18 +114,13 @@ def open_read_only(path: Path) -> OsFile:
             raise FileUnusable(f"{path} is not a file (check the path)")
         return OsFile(path, os.open(path, os.O_RDONLY | O_BINARY))
     except OSError as error:
-        raise unusable(path, error) from error
+        raise unreadable(path, error) from error
 
 
 def refuse_backup_folder(path: Path) -> None:
     """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one. Their names begin with their index."""
     if backups := [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]:
         raise FileUnusable(f"{path} is a folder of backups (name one of them; the newest is {max(backups)})")
-
-
-def unusable(path: Path, error: OSError) -> FileUnusable:
-    to_check = "its owner and its mode" if isinstance(error, PermissionError) else "the path"
-    return FileUnusable(f"{path} cannot be read: {error.strerror} (check {to_check})")
 
 
 def read_state(reader: SnapshotReader, watch: Watch = lambda _size, _total: None, filed: Filed | None = None) -> State:
@@ -185,8 +181,9 @@ def create(path: Path) -> PendingFile:
     except DiskFull:
         raise
     except (DiskFailed, OSError) as error:
-        why = getattr(error.__cause__ or error, "strerror", error)
-        raise FileUnusable(f"{path} cannot be written: {why} (check the path, its owner and its mode)") from error
+        cause = error.__cause__ or error
+        assert isinstance(cause, OSError), "every failure of the real disk has one"
+        raise unwritable(path, cause) from error
 
 
 def _read_header(path: Path, file: OsFile) -> Found:

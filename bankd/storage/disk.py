@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar
 
 from bankd.errors import DiskFailed, DiskFull
+from bankd.file_errors import remedy
 from bankd.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
 from bankd.storage.lock import OsLock
 
@@ -105,8 +106,8 @@ def disk_failure(error: OSError, operation: str, path: Path) -> DiskFailed:
         return DiskFull(
             f"{path}: {operation} found no room on the disk: {error.strerror} (free some, then start again)"
         )
-    to_check = "its owner and its mode" if error.errno in (errno.EACCES, errno.EPERM) else "the disk"
-    return DiskFailed(f"{path}: {operation} failed: {error.strerror} (check {to_check}, then start again)")
+    to_do = remedy(error, "it was moved or deleted: put it back")
+    return DiskFailed(f"{path}: {operation} failed: {error.strerror} ({to_do}, then start again)")
 
 
 _P = ParamSpec("_P")

@@ -11,10 +11,14 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from bankd.errors import DataDirLocked, DataDirUnusable
+from bankd.file_errors import explain
 from bankd.os_files import lock_file
 from bankd.storage.file_names import LOCK
+
+CHECK_ALL: Final = "check the path, its owner and its mode"
 
 
 class OsLock:
@@ -30,10 +34,14 @@ class OsLock:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        except OSError as error:
+        except FileExistsError as error:
             raise DataDirUnusable(
-                f"the data directory {directory} cannot be used: {error.strerror} (check the path, its owner and its mode)"
+                f"the data directory {directory} cannot be used: it is not a directory ({CHECK_ALL})"
             ) from error
+        except OSError as error:
+            why = f"{error.strerror} ({CHECK_ALL})" if isinstance(error, PermissionError) else explain(error)
+            where = "" if error.filename == str(directory) else f"{error.filename}: "
+            raise DataDirUnusable(f"the data directory {directory} cannot be used: {where}{why}") from error
         self._descriptor: int | None = descriptor
         try:
             _flock(descriptor, directory, ": stop that one, or use another directory", shared=False)
@@ -66,9 +74,7 @@ def shared_lock(directory: Path) -> Iterator[None]:
         yield
         return
     except OSError as error:
-        raise DataDirUnusable(
-            f"{directory / LOCK} cannot be opened: {error.strerror} (check who may read it)"
-        ) from error
+        raise DataDirUnusable(f"{directory / LOCK} cannot be opened: {explain(error)}") from error
     try:
         _flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
         yield
@@ -89,4 +95,4 @@ def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> No
 
 
 def _not_locked(directory: Path, error: OSError) -> DataDirUnusable:
-    return DataDirUnusable(f"the data directory {directory} cannot be locked: {error.strerror}")
+    return DataDirUnusable(f"the data directory {directory} cannot be locked: {explain(error)}")

@@ -317,9 +317,8 @@ def read_log(
     if end.is_sealed:
         raise damaged(directory, 0, f"a segment after {names[-1]}, which is sealed")
     if log.begins_too_late(covered_index):
-        raise damaged(
-            directory / names[0], 0, f"a log that continues after index {covered_index}, not after {log.base_index}"
-        )
+        expected = f"a log that continues after index {covered_index}, not after {log.base_index}"
+        raise damaged(directory / names[0], 0, f"{expected}: a snapshot or an earlier segment is missing or damaged")
     if log.unused is not None:
         del sizes[log.unused.name]
     return LogRead(log.recovered, end, end.header, log.last_batch, log.unused, sizes)

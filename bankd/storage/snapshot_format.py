@@ -206,7 +206,7 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
     """
     encoded = _sound_header(data)
     if encoded is None:
-        raise damaged(path, 0, "a snapshot header with a right checksum")
+        raise damaged(path, 0, _expected_header(data))
     magic, version, _ = _HEADER_BEGIN.unpack_from(encoded)
     if magic != MAGIC:
         raise damaged(path, 0, "a snapshot of this program")
@@ -250,6 +250,8 @@ def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:
     Raises SnapshotDamaged: the snapshot is not sealed, was cut, or continues after its footer.
     """
     offset = max(file_bytes - FOOTER_BYTES, 0)
+    if not ends_with_footer(data):
+        raise damaged(path, offset, "a footer: the file was cut short, or its end was extended or overwritten")
     if len(data) != FOOTER_BYTES or not _crc_is_right(data):
         raise damaged(path, offset, "a footer with a right checksum")
     magic, *fields = _FOOTER.unpack_from(data)
@@ -333,6 +335,17 @@ def _sound_header(data: bytes) -> bytes | None:
     if not _HEADER_BYTES_MIN <= size <= min(len(data), HEADER_BYTES_MAX):
         return None
     return data[:size] if _crc_is_right(data[:size]) else None
+
+
+def _expected_header(data: bytes) -> str:
+    """Say what is wrong with bytes that do not begin with a sound header."""
+    if not data:
+        return "a snapshot header, but the file is empty"
+    if data.startswith(MAGIC) and len(data) >= _HEADER_BEGIN.size:
+        _, _, size = _HEADER_BEGIN.unpack_from(data)
+        if len(data) < size <= HEADER_BYTES_MAX:
+            return f"a snapshot header of {size} bytes: the file was cut short, or that length is wrong"
+    return "a snapshot header with a right checksum"
 
 
 def _with_crc(covered: bytes) -> bytes:

@@ -25,6 +25,7 @@ from typing import Final
 import attrs
 
 from bankd.errors import CertificateUnusable, TlsFailed
+from bankd.file_errors import explain
 from bankd.tls.chain import Certificate, find_first_expiry, load_known_cas
 from bankd.tls.names import CertificateName
 from bankd.tls.session import TlsSession, require_node
@@ -147,7 +148,7 @@ def read_file(path: str) -> bytes:
         with Path(path).open("rb") as file:
             return file.read(FILE_BYTES_MAX)
     except OSError as error:
-        why = f"cannot be read: {error.strerror} (copy it here, or make it with bankd cert)"
+        why = f"cannot be read: {explain(error, 'copy it here, or make it with bankd cert')}"
         raise CertificateUnusable(f"{path} {why}") from None
 
 

@@ -152,7 +152,7 @@ def test_init_writes_a_file_that_check_accepts_and_overwrites_none(tmp_path, cap
     assert ran(capsys, "init", str(missing)) == (
         2,
         "",
-        f"error: FILE_UNUSABLE: {missing} cannot be written: No such file or directory\n",
+        f"error: FILE_UNUSABLE: {missing} cannot be written: No such file or directory (its folder does not exist: make it first)\n",
     )
 
 

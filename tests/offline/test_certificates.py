@@ -172,7 +172,7 @@ def test_refusal_names_the_cause(certs, capsys, words, sentence):
 def test_file_that_is_no_ca_signs_nothing(certs, capsys, content):
     (certs / "ca.pem").write_bytes(content)
     assert main(["cert", "node", "n1"]) == 2
-    assert "certs/ca.pem and .key were not made by bankd cert ca" in capsys.readouterr().err
+    assert "certs/ca.pem holds no whole certificate" in capsys.readouterr().err
 
 
 def test_key_of_another_ca_signs_nothing(certs, capsys):

@@ -9,9 +9,10 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-from bankd.commandline.output import Output, require_writable, show, tell, unwritable
+from bankd.commandline.output import Output, require_writable, show, tell
 from bankd.commandline.terminal import CLEAR_LINE, end_signals_interrupt
 from bankd.errors import Exit, FileUnusable
+from bankd.file_errors import read_small_file, unwritable
 from bankd.simulator.campaign.run import CLUSTERS, GAP, GOSSIP, NS, Broken, Result, Seed, Simulator, sizes_of, work_of
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
@@ -22,6 +23,7 @@ from bankd.simulator.world.shrink import Shrinking
 
 P = TypeVar("P", bound=Plan | GossipPlan)
 
+PLAN_BYTES_MAX: Final = 256 << 20  # A plan takes some kilobytes for each simulated second.
 SHRINK_RUNS_MAX: Final = 1_000
 FROM: Final = "# from: "  # in a transcript, before the command that drew the plan
 
@@ -50,9 +52,9 @@ def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
       PlanInvalid: it is not a plan of this kind.
     """
     try:
-        text = file.read_text(encoding="utf-8-sig")
-    except (OSError, UnicodeDecodeError) as error:
-        raise FileUnusable(f"{file} cannot be read: {getattr(error, 'strerror', error)}") from None
+        text = read_small_file(file, PLAN_BYTES_MAX).decode("utf-8-sig").replace("\r\n", "\n")
+    except UnicodeDecodeError as error:
+        raise FileUnusable(f"{file} cannot be read: byte {error.start} of it is not UTF-8") from None
     command = f"{simulator.command} {shlex.quote(str(file))}"
     is_replaced = options.transcript is not None and options.transcript.resolve() == file.resolve()
     origins = (line.removeprefix(FROM) for line in text.splitlines() if is_replaced and line.startswith(FROM))

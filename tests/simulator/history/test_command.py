@@ -136,5 +136,6 @@ def test_malformed_line_and_missing_file_are_one_line_and_exit_code_2(
     assert capsys.readouterr() == ("", f"error: HISTORY_MALFORMED: {file} holds no call\n")
     assert main(["check-history", str(tmp_path / "none")]) == 2
     assert (
-        capsys.readouterr().err == f"error: FILE_UNUSABLE: {tmp_path}/none cannot be read: No such file or directory\n"
+        capsys.readouterr().err
+        == f"error: FILE_UNUSABLE: {tmp_path}/none cannot be read: No such file or directory (check the path)\n"
     )
