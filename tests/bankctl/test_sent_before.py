@@ -45,6 +45,12 @@ def test_a_file_without_ids_that_was_sent_half_way_continues(ask, bank, memo):
     assert balances(bank)["acct2"] == 300
 
 
+def test_a_new_file_gets_the_ids_that_the_first_builds_would_give_it(ask, bank):
+    """So they cannot pay it again either."""
+    ask(SEND, stdin=b"from,to,amount,memo\nacct1,acct2,1.00,'@ann\n")
+    assert bank.get_transfer_status(computed_id([("acct1", "acct2", "100", "", "'@ann")], 1)).memo == "@ann"
+
+
 @pytest.mark.parametrize(
     ("cell", "recorded"),
     [("'@ann", "'@ann"), (" '@ann ", "'@ann"), (" '@ann ", " '@ann "), ("'@ann", " '@ann"), ("ann ", "ann")],
