@@ -82,6 +82,25 @@ class Shortage:
     refuses_writes: bool  # while the node leads
 
 
+@unique
+class ClockVerdict(StrEnum):
+    """How a node's wall clock compares with those of the voters. The values are on the wire."""
+
+    AGREES = "agrees"  # with a majority of the voters
+    WRONG = "wrong"  # a majority agrees on another time, which the node uses instead
+    DISPUTED = "disputed"  # the clocks differ and no majority agrees, so the node uses the earliest one
+    UNCHECKED = "unchecked"  # too few voters tell their clocks, so the node uses its own
+
+
+@attrs.frozen
+class ClockStatus:
+    """What a node has found out about its wall clock, and about the time of the log."""
+
+    verdict: str  # a ClockVerdict, or one of a later version
+    offset_ms: int = 0  # how far its clock is ahead of the time that it uses for entries; negative: behind
+    log_ahead_ms: int | None = None  # how far the last entry is ahead of that time; 0: less than 10 s; None: unknown
+
+
 @attrs.frozen
 class NodeStatus:
     cluster: str
@@ -123,6 +142,7 @@ class NodeStatus:
     # From the proposal of a write until it takes effect, over the last 5 s; 0: unknown, as only a leader that gets writes knows it.
     commit_p50_us: int = 0
     commit_p99_us: int = 0
+    clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
 
 
 @attrs.frozen

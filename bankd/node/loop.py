@@ -65,7 +65,7 @@ class ReplicaLoop:
         self.watch: Callable[[Sequence[Event], Effects], None] | None = None  # sees each turn, for tracing
         self._effect_handler = outside
         self._wall_ns = wall_ns
-        self._own_entry_time_ns = replica.own_entry_time_ns  # when it was counted last
+        self._last_proposed_ns = replica.last_proposed_ns  # of the last commit that was counted
         self._events: list[Event] = []
         self._wake = AutoResetEvent()
         self._failure: Exception | None = None
@@ -140,12 +140,12 @@ class ReplicaLoop:
             self._pass_ticks(now_ns)
         for event in events:
             replica.step(event, now_ns)
-        applied_index, began_s, wall_ns = replica.ledger.applied_index, perf_counter(), self._wall_ns()
-        effects = replica.ready(wall_ns, now_ns)
+        applied_index, began_s = replica.ledger.applied_index, perf_counter()
+        effects = replica.ready(self._wall_ns(), now_ns)
         if self.watch is not None:
             self.watch(events, effects)
         if replica.ledger.applied_index != applied_index:
-            self._count_applied(perf_counter() - began_s, now_ns, wall_ns)
+            self._count_applied(perf_counter() - began_s, now_ns)
         if effects is NO_EFFECTS:
             return False
         if (effects.events or effects.diverged is not None) and (loss := find_data_loss(effects)) is not None:
@@ -167,11 +167,11 @@ class ReplicaLoop:
                 self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
         return effects.more
 
-    def _count_applied(self, duration_s: float, now_ns: int, wall_ns: int) -> None:
+    def _count_applied(self, duration_s: float, now_ns: int) -> None:
         self.applying.add(duration_s)
-        if (time_ns := self.replica.own_entry_time_ns) != self._own_entry_time_ns:
-            self._own_entry_time_ns = time_ns
-            self.commits.add(now_ns, wall_ns - time_ns)
+        if (proposed_ns := self.replica.last_proposed_ns) != self._last_proposed_ns:
+            self._last_proposed_ns = proposed_ns
+            self.commits.add(now_ns, now_ns - proposed_ns)
 
     def _durable(self, write_seq: int, messages: Sequence[Message]) -> None:
         """A write is durable: send the messages that waited for it, and report it to the replica.

@@ -77,7 +77,7 @@ from bankd.storage.wal import Wal
 from bankd.tracing.setup import is_on
 from bankd.types import LogIndex, NodeId, Starts
 from bankd.wire.frames import ITEM, RESPONSE, FrameKind, encode_frame
-from bankd.wire.hello import Hello
+from bankd.wire.hello import Feature, Hello
 from bankd.wire.methods import RAFT, WRITES
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.refusal_codec import encode_refusal
@@ -403,7 +403,8 @@ class Node:
 
     def _connected(self, theirs: Hello) -> None:
         self.members.record_version(theirs)
-        self.loop.post(PeerConnected(theirs.node_id, theirs.cluster_version_max))
+        tells_clock = bool(theirs.features & Feature.CLOCK)
+        self.loop.post(PeerConnected(theirs.node_id, theirs.cluster_version_max, tells_clock))
 
     def _unreachable(self, peer: NodeId) -> None:
         self.loop.post(PeerUnreachable(peer))

@@ -119,6 +119,7 @@ class NodeView:
             catches_up=raft.leader_id is not None and not node.has_caught_up,
             commit_p50_us=commit_p50_us,
             commit_p99_us=commit_p99_us,
+            clock=replica.clock_status,
         )
 
     def members(self) -> MeshStatus:

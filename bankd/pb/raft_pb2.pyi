@@ -31,7 +31,7 @@ class Entry(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., type: _Optional[_Union[EntryType, str]] = ..., body: _Optional[bytes] = ...) -> None: ...
 
 class Message(_message.Message):
-    __slots__ = ("term", "vote_request", "vote_response", "append_request", "append_response", "heartbeat_request", "heartbeat_response", "read_index_request", "read_index_response", "timeout_now", "snapshot_request", "snapshot_response", "digest_notice")
+    __slots__ = ("term", "vote_request", "vote_response", "append_request", "append_response", "heartbeat_request", "heartbeat_response", "read_index_request", "read_index_response", "timeout_now", "snapshot_request", "snapshot_response", "digest_notice", "clock_request", "clock_response")
     TERM_FIELD_NUMBER: _ClassVar[int]
     VOTE_REQUEST_FIELD_NUMBER: _ClassVar[int]
     VOTE_RESPONSE_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +45,8 @@ class Message(_message.Message):
     SNAPSHOT_REQUEST_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_RESPONSE_FIELD_NUMBER: _ClassVar[int]
     DIGEST_NOTICE_FIELD_NUMBER: _ClassVar[int]
+    CLOCK_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    CLOCK_RESPONSE_FIELD_NUMBER: _ClassVar[int]
     term: int
     vote_request: VoteRequest
     vote_response: VoteResponse
@@ -58,7 +60,9 @@ class Message(_message.Message):
     snapshot_request: SnapshotRequest
     snapshot_response: SnapshotResponse
     digest_notice: DigestNotice
-    def __init__(self, term: _Optional[int] = ..., vote_request: _Optional[_Union[VoteRequest, _Mapping]] = ..., vote_response: _Optional[_Union[VoteResponse, _Mapping]] = ..., append_request: _Optional[_Union[AppendRequest, _Mapping]] = ..., append_response: _Optional[_Union[AppendResponse, _Mapping]] = ..., heartbeat_request: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., heartbeat_response: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., read_index_request: _Optional[_Union[ReadIndexRequest, _Mapping]] = ..., read_index_response: _Optional[_Union[ReadIndexResponse, _Mapping]] = ..., timeout_now: _Optional[_Union[TimeoutNow, _Mapping]] = ..., snapshot_request: _Optional[_Union[SnapshotRequest, _Mapping]] = ..., snapshot_response: _Optional[_Union[SnapshotResponse, _Mapping]] = ..., digest_notice: _Optional[_Union[DigestNotice, _Mapping]] = ...) -> None: ...
+    clock_request: ClockRequest
+    clock_response: ClockResponse
+    def __init__(self, term: _Optional[int] = ..., vote_request: _Optional[_Union[VoteRequest, _Mapping]] = ..., vote_response: _Optional[_Union[VoteResponse, _Mapping]] = ..., append_request: _Optional[_Union[AppendRequest, _Mapping]] = ..., append_response: _Optional[_Union[AppendResponse, _Mapping]] = ..., heartbeat_request: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., heartbeat_response: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., read_index_request: _Optional[_Union[ReadIndexRequest, _Mapping]] = ..., read_index_response: _Optional[_Union[ReadIndexResponse, _Mapping]] = ..., timeout_now: _Optional[_Union[TimeoutNow, _Mapping]] = ..., snapshot_request: _Optional[_Union[SnapshotRequest, _Mapping]] = ..., snapshot_response: _Optional[_Union[SnapshotResponse, _Mapping]] = ..., digest_notice: _Optional[_Union[DigestNotice, _Mapping]] = ..., clock_request: _Optional[_Union[ClockRequest, _Mapping]] = ..., clock_response: _Optional[_Union[ClockResponse, _Mapping]] = ...) -> None: ...
 
 class VoteRequest(_message.Message):
     __slots__ = ("last_index", "last_term", "pre_vote", "leadership_transfer")
@@ -187,3 +191,17 @@ class DigestNotice(_message.Message):
     index: int
     digest: bytes
     def __init__(self, index: _Optional[int] = ..., digest: _Optional[bytes] = ...) -> None: ...
+
+class ClockRequest(_message.Message):
+    __slots__ = ("asked_ns",)
+    ASKED_NS_FIELD_NUMBER: _ClassVar[int]
+    asked_ns: int
+    def __init__(self, asked_ns: _Optional[int] = ...) -> None: ...
+
+class ClockResponse(_message.Message):
+    __slots__ = ("asked_ns", "wall_ns")
+    ASKED_NS_FIELD_NUMBER: _ClassVar[int]
+    WALL_NS_FIELD_NUMBER: _ClassVar[int]
+    asked_ns: int
+    wall_ns: int
+    def __init__(self, asked_ns: _Optional[int] = ..., wall_ns: _Optional[int] = ...) -> None: ...

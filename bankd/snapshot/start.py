@@ -341,6 +341,7 @@ def make_replica(
         applied=applied,
         codec=EntryCodec(encode_batch_head, decode_batch, opened.version_max),
         waiting_calls_max=config.limits.max_in_flight,
+        election_timeout_ns=round(config.raft.election_timeout_s * 1e9),
         entry_bytes_max=entry_bytes_max,
         snapshot_policy=SnapshotPolicy(
             config.storage.snapshot_every, config.storage.snapshot_every_size_bytes, snapshot_rows

@@ -57,6 +57,7 @@ class Feature(IntFlag):
     TRACE = 4  # TRACE frames; only while the node records traces
     REVERSAL = 8  # references of transfers, and reversals
     HISTORY = 16  # the calls ListTransfers and ListChanges
+    CLOCK = 32  # the messages with which nodes compare their wall clocks
 
 
 NO_FEATURES: Final = Feature(0)
@@ -66,9 +67,8 @@ def features_of(version_max: int) -> int:
     """Return the features of a program that reads cluster versions up to this one."""
     if version_max < MEMOS_SINCE:
         return 0
-    return (
-        Feature.UPGRADE | Feature.MEMO | (Feature.REVERSAL | Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
-    )
+    features = Feature.UPGRADE | Feature.MEMO | Feature.CLOCK
+    return features | (Feature.REVERSAL | Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
 
 
 @attrs.frozen

@@ -1,4 +1,4 @@
-"""Encode what nodes say to each other, Raft messages and digest notices, as the bodies of frames, and decode it.
+"""Encode what nodes say to each other, Raft messages, digests and clocks, as the bodies of frames, and decode it.
 
 Sender and receiver are those of the connection, and are not repeated in the bytes. Decoding checks the form: kinds are known, numbers
 leave room to count on, entries follow each other without a gap and with terms that never decrease. Whether a message makes sense now
@@ -31,6 +31,7 @@ from bankd.core.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
+from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
 from bankd.core.replica.events import PeerMessage
 from bankd.errors import ProtocolError
@@ -212,6 +213,8 @@ _KINDS: Final[Mapping[str | None, _Kind]] = {
         _Kind("read_index_response", ReadIndexResponse, "read_id", "index"),
         _Kind("timeout_now", TimeoutNow),
         _Kind("digest_notice", DigestNotice, "index", check=_check_digest),
+        _Kind("clock_request", ClockRequest, "asked_ns"),
+        _Kind("clock_response", ClockResponse, "asked_ns", "wall_ns"),
     )
 }
 _KIND_OF: Final[Mapping[type, _Kind]] = {kind.message_class: kind for kind in _KINDS.values()}

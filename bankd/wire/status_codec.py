@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.pb import cluster_pb2 as pb
 from bankd.status import (
+    ClockStatus,
     ClusterVersion,
     DigestReport,
     LeadershipMoved,
@@ -25,8 +26,9 @@ def encode_node_status(status: NodeStatus) -> bytes:
     members = [to_message(pb.Member, member) for member in status.members]
     security = None if status.security is None else to_message(pb.Security, status.security)
     shortages = [to_message(pb.Shortage, shortage) for shortage in status.shortages]
+    clock = None if status.clock is None else to_message(pb.Clock, status.clock)
     return to_message(
-        pb.NodeStatus, status, members=members, security=security, shortages=shortages
+        pb.NodeStatus, status, members=members, security=security, shortages=shortages, clock=clock
     ).SerializeToString()
 
 
@@ -42,7 +44,12 @@ def decode_node_status(body: bytes) -> NodeStatus:
         cluster_version_max=message.cluster_version_max or CLUSTER_VERSION_FIRST,
         security=security if message.HasField("security") else None,
         shortages=tuple(to_value(Shortage, shortage) for shortage in message.shortages),
+        clock=_clock_status(message.clock) if message.HasField("clock") else None,
     )
+
+
+def _clock_status(clock: pb.Clock) -> ClockStatus:
+    return to_value(ClockStatus, clock, log_ahead_ms=clock.log_ahead_ms if clock.HasField("log_ahead_ms") else None)
 
 
 def encode_mesh_status(status: MeshStatus) -> bytes:

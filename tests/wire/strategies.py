@@ -33,6 +33,7 @@ from bankd.core.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
+from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
 from bankd.errors import Code, Refusal
 from bankd.status import DigestReport, LeadershipMoved, MemberStatus, NodeStatus, Shortage, SnapshotTaken
@@ -150,6 +151,8 @@ messages = st.one_of(
     _between(ReadIndexResponse, counters, counters, st.booleans()),
     _between(TimeoutNow),
     _between(DigestNotice, counters, st.binary(min_size=DIGEST_BYTES, max_size=DIGEST_BYTES)),
+    _between(ClockRequest, counters),
+    _between(ClockResponse, counters, counters),
 )
 
 configurations = st.builds(

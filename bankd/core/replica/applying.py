@@ -229,7 +229,7 @@ class Applier:
             self.wanted = outcomes
             self._writes.put_back(entry.index, ours)
             return 0
-        self._writes.applied_time_ns = ours.time_ns
+        self._writes.last_proposed_ns = ours.proposed_ns
         for call, outcome in zip(ours.calls, outcomes, strict=True):
             if call.reply_to is not None:
                 replies.append(Reply(call.reply_to, outcome))

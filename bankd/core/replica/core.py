@@ -4,9 +4,9 @@ The driver passes in events with `step`, then calls `ready()` once and carries o
 writes that wait become **one** log entry. Committed entries are applied immediately, in log order.
 
 Rules:
-- The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` the time for the timestamps of entries
-  (K15). Timestamps strictly increase along the log. So a leader proposes only after it has applied its own no-op: by
-  then it knows every earlier timestamp.
+- The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time
+  unless the clocks of the other voters contradict it (`clocks`). Timestamps strictly increase along the log (K15). So a
+  leader proposes only after it has applied its own no-op: by then it knows every earlier timestamp.
 - When a leader is deposed, it immediately answers all proposed writes with "outcome unknown", and all others with "not
   leader". The client sends the same id to the new leader, and learns the outcome sooner than by waiting here. Writes
   that are already committed get their outcome.
@@ -37,6 +37,7 @@ from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.core.raft.ready import LeadershipTransferAborted, Persist, Ready, Role, RoleChanged
 from bankd.core.replica import costs, refusals
 from bankd.core.replica.applying import Applied, Applier, EntryCodec
+from bankd.core.replica.clocks import ClockRequest, ClockResponse, Clocks
 from bankd.core.replica.comparison import Comparison, DigestNotice
 from bankd.core.replica.effects import NO_EFFECTS, Effects, ReplicaEvent, Reply, Result, redact_state
 from bankd.core.replica.events import (
@@ -74,7 +75,8 @@ from bankd.core.replica.upgrade import Upgrade
 from bankd.core.replica.writes import ENTRY_BYTES_MAX, Writes
 from bankd.core.versions import CLUSTER_VERSION_FIRST, Versions, versions_under
 from bankd.errors import Refusal
-from bankd.types import LogIndex, TimeNs
+from bankd.status import ClockStatus
+from bankd.types import LogIndex
 
 __all__ = ["Applied", "EntryCodec", "Replica", "SnapshotPolicy"]
 
@@ -84,6 +86,7 @@ COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # 20 heartbeats, 2 s in bankd: a few do
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 1024  # of an entry: applying a larger one takes long enough by itself
 PASSES_MAX: Final = 3  # in one ready(): pass 1 may release a proposal, pass 2 logs it, pass 3 sends what is left
+NOT_FOR_RAFT: Final = (DigestNotice, ClockRequest, ClockResponse)
 
 
 class Replica:
@@ -97,6 +100,7 @@ class Replica:
         applied: Applied,
         codec: EntryCodec,
         waiting_calls_max: int,
+        election_timeout_ns: int,
         entry_bytes_max: int = ENTRY_BYTES_MAX,
         snapshot_policy: SnapshotPolicy = NO_SNAPSHOTS,
         snapshot: SnapshotRef | None = None,
@@ -109,6 +113,7 @@ class Replica:
         self._codec = codec
         self._waiting_calls_max = waiting_calls_max
         self._writes = Writes()
+        self.clocks = Clocks(raft, election_timeout_ns)
         self._proposer = Proposer(raft, codec, self._writes, entry_bytes_max)
         self._reads = Reads(waiting_calls_max)
         self._leadership_transfer = LeadershipTransfer()
@@ -133,9 +138,13 @@ class Replica:
     # Views
 
     @property
-    def own_entry_time_ns(self) -> TimeNs:
-        """The timestamp of the last applied entry that this node proposed; 0: none since it started."""
-        return self._writes.applied_time_ns
+    def last_proposed_ns(self) -> int:
+        """When this node proposed the last of its entries that is applied, by the monotonic clock; 0: there is none."""
+        return self._writes.last_proposed_ns
+
+    @property
+    def clock_status(self) -> ClockStatus:
+        return self.clocks.status(self.ledger.last_time_ns)
 
     @property
     def leads(self) -> bool:
@@ -193,18 +202,22 @@ class Replica:
                 self._take_all(event.calls)
             case Received():
                 message = event.message
-                if isinstance(message, DigestNotice):
+                if not isinstance(message, NOT_FOR_RAFT):
+                    self.raft.step(message)
+                elif isinstance(message, DigestNotice):
                     self._comparison.receive(message)
                 else:
-                    self.raft.step(message)
+                    self.clocks.receive(message, now_ns)
             case Persisted(write_seq=write_seq):
                 self.raft.persisted(write_seq)
             case Ticked():
                 self._tick()
-            case PeerConnected(peer=peer, version_max=version_max):
+            case PeerConnected(peer=peer, version_max=version_max, tells_clock=tells_clock):
                 self._upgrade.connected(peer, version_max)
+                self.clocks.connected(peer, tells_clock=tells_clock)
             case PeerUnreachable(peer=peer):
                 self._upgrade.disconnected(peer)
+                self.clocks.disconnected(peer)
                 self.raft.report_unreachable(peer)
             case PeerEnded(peer=peer):
                 self.raft.report_ended(peer)
@@ -317,7 +330,7 @@ class Replica:
     def ready(self, wall_ns: int, now_ns: int) -> Effects:
         """Return everything that must be done since the last call.
 
-        `wall_ns`: nanoseconds since 1970 UTC, the lower bound of new timestamps. `now_ns`: monotonic time, because
+        `wall_ns`: this node's wall clock, in nanoseconds since 1970 UTC. `now_ns`: monotonic time, because
         `ready` may be called again without an event, and the state gets older meanwhile.
 
         Raises:
@@ -327,15 +340,16 @@ class Replica:
         if self._comparison.diverged is not None:
             return self._ready_in_quarantine()
         self._apply_ns_left, self._answer_ns_left = costs.APPLY_NS_MAX, costs.ANSWER_NS_MAX
-        ready = self._run_pass(wall_ns)
+        sends: tuple[PeerMessage, ...] = self.clocks.update(wall_ns, now_ns)
+        ready = self._run_pass()
         persists: tuple[Persist, ...] = () if ready.persist is None else (ready.persist,)
         passes = 1
         while (self._reads.needs_new_round or (self._writes.queued and self._may_propose)) and passes < PASSES_MAX:
             passes += 1
-            later = self._run_pass(wall_ns)
+            later = self._run_pass()
             persists = persists if later.persist is None else (*persists, later.persist)
             ready = _join(ready, later)
-        sends: tuple[PeerMessage, ...] = ready.send_now
+        sends += ready.send_now
         events: tuple[ReplicaEvent, ...] = ready.events
         if self._comparison.has_output:
             if self._comparison.diverged is not None:  # found while applying entries above
@@ -393,14 +407,15 @@ class Replica:
         self._divergence_reported = True
         return Effects(replies=replies, diverged=diverged)
 
-    def _run_pass(self, wall_ns: int) -> Ready:
+    def _run_pass(self) -> Ready:
         if self._upgrade.calls:
             self._upgrade.follow(self._now_ns, self._answer)
         if self._may_propose:
             if not self._applier.commands_bytes and self.raft.last_index == self.ledger.applied_index:
                 self._upgrade.raise_in_new_cluster()  # before the first write is proposed
-            if self._writes.queued and self.raft.can_serve:
-                self._proposer.propose_queued(wall_ns, self.ledger.last_time_ns, self.versions.now, self._answer)
+            if self._writes.queued and self.raft.can_serve and (time_ns := self.clocks.time_ns) is not None:
+                last_time_ns, version = self.ledger.last_time_ns, self.versions.now
+                self._proposer.propose_queued(time_ns, last_time_ns, self._now_ns, version, self._answer)
         reads = self._reads
         if reads.needs_new_round and (read_id := reads.start_round(self._now_ns)) is not None:
             self.raft.request_read(read_id)
@@ -456,7 +471,9 @@ class Replica:
 
     def _role_changed(self, event: RoleChanged) -> None:
         self._may_propose = False
-        if event.role is not Role.LEADER:
+        if event.role is Role.LEADER:
+            self.clocks.elected(self._now_ns)
+        else:
             for reply_to in self._writes.take_unresolved(self._applier.backlog):
                 self._answer(reply_to, refusals.outcome_unknown(event.leader_id))
             for call in self._writes.take_queued():

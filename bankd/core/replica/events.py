@@ -14,6 +14,7 @@ from bankd.core.ledger.filed import Filed, PageRead, RowsRead, Wanted
 from bankd.core.ledger.queries import Query
 from bankd.core.raft.messages import Message, SnapshotRef
 from bankd.core.raft.ready import ChunkWanted
+from bankd.core.replica.clocks import ClockMessage
 from bankd.core.replica.comparison import DigestNotice
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Refusal
@@ -21,7 +22,7 @@ from bankd.status import Newcomer
 from bankd.types import DirectoryId, LogIndex, NodeId, ReadMode, frozen
 
 ReplyTo = object
-PeerMessage = Message | DigestNotice  # all that nodes say to each other
+PeerMessage = Message | DigestNotice | ClockMessage  # all that nodes say to each other
 
 
 @frozen
@@ -132,6 +133,7 @@ class PeerConnected:
 
     peer: NodeId
     version_max: int
+    tells_clock: bool = False  # its program knows the messages of `clocks`
 
 
 @frozen

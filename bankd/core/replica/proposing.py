@@ -1,7 +1,8 @@
 """Turn waiting writes into log entries.
 
-All writes that wait become one entry, or several (`split_into_entries`). The timestamps of entries strictly increase along the
-log, whatever the wall clock says (K15): each is later than that of the last applied entry, and than the last one proposed here.
+All writes that wait become one entry, or several (`split_into_entries`). An entry gets the time that `clocks` has
+chosen. But timestamps strictly increase along the log, whatever the clocks say (K15): each is at least a nanosecond
+later than that of the last applied entry, and than the last one proposed here.
 """
 
 from collections.abc import Sequence
@@ -28,14 +29,21 @@ class Proposer:
         self._entry_bytes_max = entry_bytes_max
         self._last_stamp = TimeNs(0)
 
-    def propose_queued(self, wall_ns: int, last_time_ns: TimeNs, version: int, answer: AnswerCall) -> None:
-        """Propose all queued writes as entries of this cluster version. `last_time_ns`: the time of the last applied entry."""
+    def propose_queued(
+        self, time_ns: TimeNs, last_time_ns: TimeNs, now_ns: int, version: int, answer: AnswerCall
+    ) -> None:
+        """Propose all queued writes as entries of this cluster version, dated `time_ns` if the log allows it.
+
+        `last_time_ns` is the time of the last applied entry, and `now_ns` the monotonic clock.
+        """
         queued = self._writes.take_queued()
         for calls in (queued,) if len(queued) == 1 else split_into_entries(queued, self._entry_bytes_max):
-            stamp = TimeNs(max(wall_ns, self._last_stamp + 1, last_time_ns + 1))
-            self._propose(calls, stamp, version, answer)
+            stamp = TimeNs(max(time_ns, self._last_stamp + 1, last_time_ns + 1))
+            self._propose(calls, stamp, now_ns, version, answer)
 
-    def _propose(self, calls: Sequence[WriteCall], stamp: TimeNs, version: int, answer: AnswerCall) -> None:
+    def _propose(
+        self, calls: Sequence[WriteCall], stamp: TimeNs, now_ns: int, version: int, answer: AnswerCall
+    ) -> None:
         parts, is_outdated = [self._codec.encode_head(stamp, version)], False
         for call in calls:
             parts.append(call.raw)
@@ -51,7 +59,7 @@ class Proposer:
                 answer(call.reply_to, why)
         else:
             self._last_stamp = stamp
-            self._writes.add_proposed(index, self._raft.term, stamp, calls)
+            self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
 
     def _decode_again(self, calls: Sequence[WriteCall], body: bytes) -> Sequence[WriteCall]:
         """Return the calls as the other nodes read them in this entry: the cluster version was raised while they waited."""

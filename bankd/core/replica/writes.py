@@ -28,6 +28,7 @@ class ProposedEntry:
 
     term: Term
     time_ns: TimeNs
+    proposed_ns: int  # by the monotonic clock
     calls: list[WriteCall]
     waiting: int  # calls without an answer
 
@@ -40,7 +41,7 @@ class Writes:
         self._proposed: dict[LogIndex, ProposedEntry] = {}
         self.queued_bytes = 0
         self.count = 0
-        self.applied_time_ns = TimeNs(0)  # timestamp of the proposed entry that was applied last
+        self.last_proposed_ns = 0  # when this node proposed the last of its entries that it has applied
 
     def queue(self, call: WriteCall) -> None:
         self.queued.append(call)
@@ -54,8 +55,10 @@ class Writes:
         self.count -= len(calls)
         return calls
 
-    def add_proposed(self, index: LogIndex, term: Term, time_ns: TimeNs, calls: Sequence[WriteCall]) -> None:
-        self._proposed[index] = ProposedEntry(term, time_ns, list(calls), len(calls))
+    def add_proposed(
+        self, index: LogIndex, term: Term, time_ns: TimeNs, now_ns: int, calls: Sequence[WriteCall]
+    ) -> None:
+        self._proposed[index] = ProposedEntry(term, time_ns, now_ns, list(calls), len(calls))
         self.count += len(calls)
 
     def take_proposed(self, index: LogIndex, term: Term) -> ProposedEntry | None:

@@ -122,6 +122,7 @@ class Cluster:
                 plan.disk,
                 plan.seed,
                 self.context,
+                is_upgraded=plan.is_upgraded,
             )
             for name, node_traits in zip(plan.nodes, traits, strict=True)
         }

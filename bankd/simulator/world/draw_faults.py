@@ -40,7 +40,7 @@ FOREVER_NS: Final = 3_600 * S
 
 STORM_LOSS_PPM: Final = 500_000
 STORM_DUPLICATE_PPM: Final = 300_000
-JUMP_NS_MAX: Final = 3_600 * S
+JUMPS_NS_MAX: Final = (10 * S, 3_600 * S, 365 * 86_400 * S)
 CRASH_OPERATIONS_MAX: Final = 40  # a new segment needs a dozen
 TURMOIL_MAX: Final = 60  # faults, one after the other
 SLEEPERS_MAX: Final = 30
@@ -158,8 +158,8 @@ def hand_overs(draw: Draw) -> Iterator[Fault]:
 
 
 def clock_jumps(draw: Draw) -> Iterator[Fault]:
-    between = draw.stream.between
-    return (ClockJump(at_ns, draw.node(), between(-JUMP_NS_MAX, JUMP_NS_MAX)) for at_ns, _ in draw.times())
+    between, by_ns_max = draw.stream.between, draw.stream.pick(JUMPS_NS_MAX)
+    return (ClockJump(at_ns, draw.node(), between(-by_ns_max, by_ns_max)) for at_ns, _ in draw.times())
 
 
 def slow_disks(draw: Draw) -> Iterator[Fault]:
@@ -214,13 +214,21 @@ def failing_disks(draw: Draw) -> Iterator[Fault]:
     return (FailingDisk(at_ns, for_ns, draw.node(), pick(DISK_OPERATIONS)) for at_ns, for_ns in draw.times())
 
 
+def wrong_leaders(draw: Draw) -> Iterator[Fault]:
+    """One node is made the leader again and again, and then its clock jumps."""
+    node, by_ns_max = draw.node(), draw.stream.pick(JUMPS_NS_MAX)
+    for at_ns, for_ns in draw.times():
+        yield LeadershipTransfer(at_ns, for_ns, node)
+        yield ClockJump(at_ns + for_ns, node, draw.stream.between(-by_ns_max, by_ns_max))
+
+
 Kind = Callable[[Draw], Iterator[Fault]]
 
 CONTINUING: Final[tuple[Kind, ...]] = (
     partitions, flapping, clogs, storms, freezes, hand_overs, clock_jumps, slow_disks, hung_disks,
 )  # fmt: skip
 ENDING: Final[tuple[Kind, ...]] = (kills, power_losses, crashes_in_writes, outages, full_disks, failing_disks)
-COMBINED: Final[tuple[Kind, ...]] = (turmoil, sleepers)  # combinations that single faults seldom produce
+COMBINED: Final[tuple[Kind, ...]] = (turmoil, sleepers, wrong_leaders)  # which single faults seldom produce
 
 
 def draw_faults(

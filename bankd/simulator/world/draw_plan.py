@@ -57,6 +57,8 @@ ODDS_PPM: Final = (0, 0, 0, 1_000, 20_000, 100_000)
 DRIFTS_PPM: Final = (0, 0, 200, 10_000, 100_000)
 TURNS_NS: Final = (0, 100 * US, 2 * MS, 20 * MS)
 WALL_OFFSETS_NS: Final = (0, 0, 50 * MS, 3_600 * S)
+WRONG_CLOCKS_PPM: Final = 400_000  # of runs have a minority of clocks that are much further off
+WRONG_CLOCKS_NS_MAX: Final = (20 * S, 31 * 86_400 * S, 3_650 * 86_400 * S)
 SYNCS_NS_MAX: Final = (200 * US, 2 * MS, 2 * MS, 20 * MS)
 SLOW_SYNCS_PPM: Final = (0, 0, 2_000, 50_000)
 SLOW_SYNC_FACTOR_MAX: Final = 100  # see DiskOdds
@@ -130,7 +132,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         ),
         network=draw_network(product, stream, tight=tight),
         disk=draw_disk(product, stream),
-        traits=draw_traits(len(nodes), product, stream),
+        traits=with_wrong_clocks(draw_traits(len(nodes), product, stream), nodes, Stream(seed, "wrong clocks")),
         faults=damage.among(others),
         operations=operations,
         stays_down=frozenset(stays_down),
@@ -202,6 +204,20 @@ def draw_traits(count: int, product: ProductOptions, stream: Stream) -> tuple[No
             turn_ns=0 if stream.chance(PROMPT_PPM) else turn_ns,
         )
         for _ in range(count)
+    )
+
+
+def with_wrong_clocks(
+    traits: tuple[NodeTraits, ...], nodes: tuple[NodeId, ...], stream: Stream
+) -> tuple[NodeTraits, ...]:
+    """Return the traits, in some runs with a minority of wall clocks that are all wrong by the same amount."""
+    if not stream.chance(WRONG_CLOCKS_PPM):
+        return traits
+    wrong, offset_ns_max = draw_minority(nodes, stream), stream.pick(WRONG_CLOCKS_NS_MAX)
+    offset_ns = stream.between(-offset_ns_max, offset_ns_max)
+    return tuple(
+        attrs.evolve(its, wall_offset_ns=offset_ns) if node in wrong else its
+        for node, its in zip(nodes, traits, strict=True)
     )
 
 

@@ -39,7 +39,7 @@ from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import Admission, cluster_id_of, make_replica, open_disk, raft_options, tick_s
 from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
-from bankd.wire.hello import Hello
+from bankd.wire.hello import Feature, Hello
 
 SUPERVISOR_NS: Final = 1_000_000_000  # until a process that ended by itself starts again
 HELD_MAX: Final = 1_000  # events for a suspended process; the others are lost
@@ -67,7 +67,10 @@ class Machine:
         odds: DiskOdds,
         seed: int,
         context: Context,
+        *,
+        is_upgraded: bool,
     ) -> None:
+        """`is_upgraded`: the new program runs somewhere in this run (`Plan.is_upgraded`)."""
         self.name: NodeId = config.node.id
         self.version_max = version_max  # the newest cluster version that its program reads (`core.versions`)
         self.clock = Clock(traits)
@@ -76,6 +79,7 @@ class Machine:
         self.tick_ns = self.clock.in_world_ns(round(tick_s(config) * 1e9))
         self.quiet_ticks_max = round(config.raft.election_timeout_s / 2 / tick_s(config))  # a node wakes for its pings
         self.process: Process | None = None
+        self._is_upgraded = is_upgraded
         self._config = config
         self._limits = limits
         self._context = context
@@ -95,6 +99,11 @@ class Machine:
         self._in_progress: dict[int, tuple[Process, Action]] = {}  # what follows each operation
         context.network.attach(self.name, self)
 
+    @property
+    def tells_clock(self) -> bool:
+        """Whether its program compares clocks. The old one lacks this only beside the new one, so that most runs have it."""
+        return self.version_max > CLUSTER_VERSION_FIRST or not self._is_upgraded
+
     # Into the process
 
     @property
@@ -112,13 +121,16 @@ class Machine:
         self.check_peer(peer)
 
     def check_peer(self, peer: NodeId) -> None:
-        """The connection to a peer has changed. The old program does not ask what its peers read."""
-        if self.version_max > CLUSTER_VERSION_FIRST:
-            self._context.queue.after(0, self._report_peer, peer)
+        """The connection to a peer has changed."""
+        self._context.queue.after(0, self._report_peer, peer)
 
     def _report_peer(self, peer: NodeId) -> None:
         theirs = self._context.network.acceptor_hello(self.name, peer)
-        self._tell(PeerUnreachable(peer) if theirs is None else PeerConnected(peer, theirs.cluster_version_max))
+        if theirs is None:
+            self._tell(PeerUnreachable(peer))
+        else:
+            compare_clocks = self.tells_clock and bool(theirs.features & Feature.CLOCK)
+            self._tell(PeerConnected(peer, theirs.cluster_version_max, compare_clocks))
 
     def receive_refusal(self, by: NodeId, refusal: Refusal, ours: Hello) -> None:
         if self.process is not None:

@@ -9,15 +9,18 @@ from bankd.node.data_loss import KnownPeers
 from bankd.simulator.world.network import address_of
 from bankd.snapshot.start import Opened
 from bankd.types import DirectoryId, NodeId
-from bankd.wire.hello import PROGRAM_TOO_OLD, Hello, PeerRole, check_program
+from bankd.wire.hello import NO_FEATURES, PROGRAM_TOO_OLD, Feature, Hello, PeerRole, check_program
 
 
 class Peers:
     """`believed_starts`: how often this node has started, as its peers say. It outlives the process."""
 
-    def __init__(self, name: NodeId, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int]) -> None:
+    def __init__(
+        self, name: NodeId, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int], *, tells_clock: bool
+    ) -> None:
         self.known = KnownPeers(opened.peers, believed_starts, lambda words: None)
         self._name = name
+        self._features = Feature.CLOCK if tells_clock else NO_FEATURES
         self._replica = replica
         self._book = AddressBook(dict(opened.addresses), self.known)
         self._identity, self._starts, self._copied = opened.identity, opened.recovered.starts, opened.copied
@@ -38,6 +41,7 @@ class Peers:
             PeerRole.PEER,
             node_id=self._name,
             directory_id=self._identity.directory_id,
+            features=self._features,
             boots=self._starts.boots,
             nonces=self._starts.nonces,
             refilling=raft.is_refilling,

@@ -19,13 +19,14 @@ NODES_MAX: Final = 9
 CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 DAY_NS: Final = 86_400 * 10**9
+YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
     "segment_bytes": (4 << 10, 1 << 30),
     "drift_ppm": (-PPM // 2, PPM // 2),
-    "wall_offset_ns": (-DAY_NS, DAY_NS),
-    "by_ns": (-DAY_NS, DAY_NS),
+    "wall_offset_ns": (-20 * YEAR_NS, 20 * YEAR_NS),
+    "by_ns": (-YEAR_NS, YEAR_NS),
     "operations": (0, COUNT_MAX),  # of a disk, before a crash; 0: it does not wait for one
 }
 

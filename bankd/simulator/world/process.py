@@ -80,7 +80,7 @@ class Process:
     ) -> None:
         """`later` and `disk_later` call something in this process after a delay, unless the process has ended by then."""
         self.replica = replica
-        self.peers = Peers(machine.name, opened, replica, believed_starts)
+        self.peers = Peers(machine.name, opened, replica, believed_starts, tells_clock=machine.tells_clock)
         self.peers.known.ended = lambda peer: self._later(0, self.receive, PeerEnded(peer))
         self._machine = machine
         self._context = context

@@ -17,6 +17,7 @@ from typing import Final
 
 from bankd.core.ledger.filed import RowsWanted
 from bankd.core.raft.messages import HeartbeatRequest, HeartbeatResponse
+from bankd.core.replica.clocks import ClockMessage
 from bankd.core.replica.comparison import DigestNotice
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, Result
@@ -118,7 +119,7 @@ class ReplicaTrace(Trace):
     def _sent(self, now_ns: int, node: NodeId, message: PeerMessage) -> None:
         if isinstance(message, DigestNotice):
             self.note(now_ns, node, f"{node}->{message.to} digest of {message.index}")
-        elif not isinstance(message, HeartbeatRequest | HeartbeatResponse):
+        elif not isinstance(message, HeartbeatRequest | HeartbeatResponse | ClockMessage):
             self.note(now_ns, node, show_message(message))
 
     def durable(self, now_ns: int, node: NodeId, write_seq: int) -> None:

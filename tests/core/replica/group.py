@@ -30,6 +30,7 @@ from tests.core.nodes import Zeros
 N1, N2, N3, N4, N5 = (f"n{number}" for number in range(1, 6))
 NAMES = (N1, N2, N3)
 NEVER_NS = 2**62
+ELECTION_TIMEOUT_NS = 10**9
 ELECTION_TICKS = 10
 ROUNDS_MAX = 1000
 
@@ -58,13 +59,17 @@ class Group:
         snapshot_policy=NO_SNAPSHOTS,
         reads=None,
         version_of_all=1,
+        clocks=None,
     ):
         """`waiting`: nodes that are not members, and know of no configuration. `reads`: the newest cluster version that the program of
-        each node reads; 1 where none is given."""
+        each node reads; 1 where none is given. `clocks`: how far the wall clock of each node is ahead. Without it, the nodes
+        do not compare their clocks, and no such messages are in a test's way."""
         names = (*names, *waiting)
         self._waiting = frozenset(waiting)
         self.now_ns = 0
         self.wall_ns = 1_000
+        self.clocks = dict.fromkeys(names, 0) | dict(clocks or {})
+        self._compare_clocks = clocks is not None
         self.cut = set()
         self.stalled = set()
         self.answers = {}
@@ -95,15 +100,19 @@ class Group:
             random=Zeros(),
         )
         codec = EntryCodec(encode_batch_head, decode_batch, self.reads[name])
-        return Replica(
+        replica = Replica(
             raft=raft,
             ledger=Ledger(),
             applied=Applied(0, b"", 0),
             codec=codec,
             waiting_calls_max=self._waiting_calls_max,
+            election_timeout_ns=ELECTION_TIMEOUT_NS,
             snapshot_policy=self._snapshot_policy,
             version_of_all=self._version_of_all,
         )
+        for peer in self._disks.keys() - {name}:
+            replica.clocks.connected(peer, tells_clock=self._compare_clocks)
+        return replica
 
     def first_members(self):
         voters = frozenset(self._disks) - self._waiting
@@ -125,7 +134,7 @@ class Group:
         for name in up:
             for peer in up:
                 if peer != name:
-                    self.step(name, PeerConnected(peer, self.reads[peer]))
+                    self.step(name, PeerConnected(peer, self.reads[peer], self._compare_clocks))
 
     # Moving the world
 
@@ -134,7 +143,7 @@ class Group:
         self.carry_out(name)
 
     def carry_out(self, name):
-        effects = self.replicas[name].ready(self.wall_ns, self.now_ns)
+        effects = self.replicas[name].ready(self.wall_ns + self.clocks[name], self.now_ns)
         self._messages.extend(effects.send_now)
         self.notices += [message for message in effects.send_now if isinstance(message, DigestNotice)]
         self._writes[name].extend(effects.persists)

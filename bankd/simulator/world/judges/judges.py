@@ -36,6 +36,7 @@ from bankd.simulator.world.judges.refills import Refills
 from bankd.simulator.world.judges.sent_messages import SentMessages
 from bankd.simulator.world.judges.snapshots import Snapshots
 from bankd.simulator.world.judges.states import States
+from bankd.simulator.world.judges.times import Times
 from bankd.simulator.world.judges.versions import Versions
 from bankd.simulator.world.judges.waiting_calls import WaitingCalls
 from bankd.simulator.world.plan import Fault, Plan, Request, Wipe
@@ -58,6 +59,7 @@ class Judges:
         self._elections = Elections(cluster)
         self._membership = MembershipChanges(cluster)
         self._versions = Versions(plan, cluster)
+        self._times = Times(plan, cluster)
         self._refills = Refills(cluster)
         self._messages = SentMessages(cluster, self._elections, self._refills)
         self._leaders = Leaders(plan)
@@ -100,6 +102,7 @@ class Judges:
         self._snapshots.process_started(record, found)
         self._disks.process_started(record, found, before)
         self._calls.process_started(node)
+        self._times.process_started(record)
         self._replicas[node] = replica
         self._commits.advanced(record, replica.raft.commit_index)
         self._snapshots.state_restored(record, replica, found)
@@ -133,6 +136,7 @@ class Judges:
             calls.refused(record, replies)
         if effects.events:
             self._change_roles(record, effects.events)
+        self._times.stepped(record, events)
         if record.version_max > CLUSTER_VERSION_FIRST:
             self._versions.stepped(record, events)
         about_snapshots = any(type(event) in ABOUT_SNAPSHOTS for event in events)
@@ -178,6 +182,8 @@ class Judges:
             if type(event) is RoleChanged:
                 self._elections.role_changed(node, event)
                 self._membership.role_changed(node, event)
+                if node.leads:
+                    self._times.elected(node)
 
     def _take_writes(self, node: NodeRecord, persists: Sequence[Persist]) -> SnapshotRef | None:
         """Returns the snapshot after which the node begins a new log, if it does."""
@@ -189,6 +195,7 @@ class Judges:
             self._disks.written(node, persist)
             if node.leads and persist.entries:
                 self._versions.proposed(node, persist.entries)
+                self._times.proposed(node, persist.entries)
                 self._answers.proposed(node, persist.entries)
         self._elections.check_votes(node, persists)
         return base
@@ -227,6 +234,7 @@ class Judges:
     def fault_began(self, now_ns: int, fault: Fault) -> None:
         self._log_compaction.fault_began(fault)
         self._versions.fault_began(fault)
+        self._times.fault_began(now_ns, fault)
 
     def bit_flipped(self, now_ns: int, node: NodeId, flip: Flip) -> None:
         self._refills.bit_flipped(node, flip)

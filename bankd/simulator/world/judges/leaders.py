@@ -2,8 +2,8 @@
 
 A leader cannot lead if it has not heard from a majority, itself included, for an election timeout, or if its disk has not
 completed a write for as long. The judge counts the leader's own ticks, because a suspended process cannot notice. It allows
-twice the time, since the last message may have been in transit. Any message in the leader's term counts as contact: that is
-more than the product accepts, so the judge never blames it wrongly.
+twice the time, since the last message may have been in transit. Any message in the leader's term counts as contact, except
+those about clocks. That is more than the product accepts, so the judge never blames it wrongly.
 """
 
 from collections import deque
@@ -13,7 +13,8 @@ from typing import Final
 import attrs
 
 from bankd.core.raft.ready import Persist
-from bankd.core.replica.events import Event, Received, Ticked
+from bankd.core.replica.clocks import ClockMessage
+from bankd.core.replica.events import Event, PeerMessage, Received, Ticked
 from bankd.simulator.world.judges.log_records import is_quorum
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.plan import Plan
@@ -55,7 +56,7 @@ class Leaders:
         for event in events:
             if type(event) is Ticked:
                 leadership.ticks += 1
-            elif type(event) is Received and event.message.term == node.leads:
+            elif type(event) is Received and _is_contact(event.message, node.leads):
                 leadership.heard[event.message.sender] = leadership.ticks
         if leadership.ticks != ticks:
             self._check(node, leadership)
@@ -72,3 +73,7 @@ class Leaders:
             writes.popleft()
         if writes and writes[0][1] < since:
             raise node.violation("V1", f"leads term {leadership.term} on with a disk that hangs")
+
+
+def _is_contact(message: PeerMessage, term: Term) -> bool:
+    return message.term == term and not isinstance(message, ClockMessage)

@@ -1,0 +1,206 @@
+"""Compare wall clocks with the other nodes, so that one wrong clock cannot date the bank (K15).
+
+Log time never goes back. So one entry from a clock that is ten years ahead would date all later transfers, and a
+clock that is behind would book into a month whose statements are already sent.
+
+1. Every node asks the other voters for their wall clocks: when it connects, and then once a second. So a node knows
+   them before it is elected.
+2. A clock was read at some moment between the request and the response. A *reading* is therefore an interval, as long
+   as the round trip. It is kept relative to this node's monotonic clock, so it advances without this node's wall clock.
+3. Clocks *agree* if their intervals are at most TOLERANCE_NS apart (Marzullo's algorithm). `judge` chooses the time:
+
+       this node's clock agrees with a quorum    its own clock: the usual case
+       a quorum agrees without it                the quorum's time
+       clocks disagree, and no quorum agrees     the earliest clock, because log time can still catch up from there
+       too few clocks are known to tell          its own clock
+
+4. A leader proposes nothing until it has heard a quorum. That costs no availability, because a commit needs a quorum,
+   too. A peer whose program is too old to tell its clock counts as heard.
+5. If the clocks that a new leader knows disagree, a voter that it has not heard may settle it. The leader waits for
+   that voter, for one election timeout at most.
+6. If the wall clock jumps against the monotonic clock, either it was set, or the machine was suspended while its
+   monotonic clock stood still. In the second case all readings are wrong. So the node drops them, and asks again.
+
+Limits: a single node has nothing to compare with, and a majority that is wrong in the same way is believed. A change of
+a peer's clock is noticed with its next response.
+"""
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import attrs
+
+from bankd.core.raft.messages import Configuration
+from bankd.core.raft.quorum import has_quorum
+from bankd.core.raft.status import RaftStatus
+from bankd.status import ClockStatus, ClockVerdict
+from bankd.types import NodeId, Term, TimeNs
+
+NS_PER_MS: Final = 1_000_000
+TOLERANCE_NS: Final = 2_000_000_000  # far more than clocks under NTP differ by, and too little to matter in a statement
+ASK_NS: Final = 1_000_000_000  # between two requests to a voter
+ASKS_PER_ELECTION_TIMEOUT: Final = 10  # while a leader waits for readings, since requests can be lost
+READING_NS_MAX: Final = 10_000_000_000  # outlasts a failover, so the clock of a leader that has just died still counts
+ROUND_TRIP_NS_MAX: Final = 1_000_000_000  # or two election timeouts: on a slower network no election can be won
+JUMP_NS_MIN: Final = 500_000_000  # the two clocks are not read at the same instant, so they always differ a little
+LOG_AHEAD_NS_MIN: Final = 10_000_000_000  # less can follow from a change between leaders whose clocks agree
+
+
+@attrs.frozen
+class ClockRequest:
+    """Asks for the receiver's wall clock. Like the response, it is no message of Raft, and changes no term."""
+
+    to: NodeId
+    sender: NodeId
+    term: Term
+    asked_ns: int  # by the sender's monotonic clock
+
+
+@attrs.frozen
+class ClockResponse:
+    to: NodeId
+    sender: NodeId
+    term: Term
+    asked_ns: int  # copied from the request
+    wall_ns: int
+
+
+ClockMessage = ClockRequest | ClockResponse
+
+
+class Reading(NamedTuple):
+    """The least and the most that a wall clock shows when this node's monotonic clock shows 0."""
+
+    earliest_ns: int
+    latest_ns: int
+    received_ns: int = 0  # by the monotonic clock
+
+
+def judge(
+    configuration: Configuration, node_id: NodeId, readings: Mapping[NodeId, Reading]
+) -> tuple[ClockVerdict, int]:
+    """Return the verdict on the clock of `node_id`, and the time to use in its place, on the scale of the readings."""
+    own_ns = readings[node_id].earliest_ns
+    groups = {  # of clocks that agree, by a time that one of them has certainly reached
+        time_ns: {
+            node for node, (earliest, latest, _) in readings.items() if earliest <= time_ns <= latest + TOLERANCE_NS
+        }
+        for time_ns, _, _ in readings.values()
+    }
+    agreed = [time_ns for time_ns, group in groups.items() if has_quorum(configuration, group)]
+    if any(node_id in groups[time_ns] for time_ns in agreed):
+        return ClockVerdict.AGREES, own_ns
+    if agreed:
+        return ClockVerdict.WRONG, min(agreed)
+    if any(len(group) == len(readings) for group in groups.values()):
+        return ClockVerdict.UNCHECKED, own_ns
+    return ClockVerdict.DISPUTED, min(readings[node].earliest_ns for node in _voters(configuration) & readings.keys())
+
+
+class Clocks:
+    """What this node knows of the voters' wall clocks. The replica calls `update` at the start of each `ready`."""
+
+    def __init__(self, raft: RaftStatus, election_timeout_ns: int) -> None:
+        self.time_ns: TimeNs | None = None  # for entries that are proposed in this turn; None: they must wait
+        self._raft = raft
+        self._election_timeout_ns = election_timeout_ns
+        self._tells_clock: dict[NodeId, bool] = {}  # of each connected peer
+        self._readings: dict[NodeId, Reading] = {}
+        self._requests: list[ClockRequest] = []  # to answer
+        self._configuration = raft.configuration  # of the last verdict
+        self._verdict = ClockVerdict.UNCHECKED
+        self._is_settled = False
+        self._wall_ns = 0  # at the last update
+        self._own_ns: int | None = None  # this node's wall clock at the last verdict, on the scale of the readings
+        self._error_ns = 0  # how far this node's clock is ahead of the time that it uses
+        self._valid_from_ns = 0  # responses to earlier requests are ignored
+        self._patient_until_ns = 0
+        self._ask_ns = 0  # when the next requests are due
+        self._due_ns = 0  # when `update` has more to do than to read the clock
+
+    def connected(self, peer: NodeId, *, tells_clock: bool) -> None:
+        self._tells_clock[peer] = tells_clock
+        self._ask_ns = self._due_ns = 0
+
+    def disconnected(self, peer: NodeId) -> None:
+        self._tells_clock.pop(peer, None)
+        self._due_ns = 0
+
+    def elected(self, now_ns: int) -> None:
+        """This node has become the leader."""
+        self._patient_until_ns = now_ns + self._election_timeout_ns
+        self._due_ns = 0
+        if not self._is_settled or self._verdict is ClockVerdict.DISPUTED:
+            self.time_ns, self._ask_ns = None, 0
+
+    def receive(self, message: ClockMessage, now_ns: int) -> None:
+        self._due_ns = 0
+        if isinstance(message, ClockRequest):
+            self._requests.append(message)
+            return
+        wall_ns, asked_ns = message.wall_ns, message.asked_ns
+        round_trip_ns_max = max(ROUND_TRIP_NS_MAX, 2 * self._election_timeout_ns)
+        if max(self._valid_from_ns, now_ns - round_trip_ns_max) <= asked_ns <= now_ns:
+            self._readings[message.sender] = Reading(wall_ns - now_ns, wall_ns - asked_ns, now_ns)
+
+    def update(self, wall_ns: int, now_ns: int) -> tuple[ClockMessage, ...]:
+        """Set `time_ns` from this node's two clocks, and return the messages to send."""
+        messages: tuple[ClockMessage, ...] = ()
+        own_ns, self._wall_ns = wall_ns - now_ns, wall_ns
+        if self._own_ns is None or abs(own_ns - self._own_ns) >= JUMP_NS_MIN:
+            self._begin_again(now_ns)
+        if now_ns >= self._due_ns or self._raft.configuration is not self._configuration:
+            self._decide(own_ns, now_ns)
+            messages = self._take_messages(now_ns)
+        self.time_ns = TimeNs(wall_ns - self._error_ns) if self._is_settled else None
+        return messages
+
+    def status(self, log_time_ns: TimeNs) -> ClockStatus:
+        """Return what operators see, as of the last turn. `log_time_ns` is the time of the last applied entry."""
+        ahead_ns = log_time_ns - (self._wall_ns - self._error_ns)
+        ahead_ms = ahead_ns // NS_PER_MS if ahead_ns >= LOG_AHEAD_NS_MIN else 0
+        has_majority = self._verdict in (ClockVerdict.AGREES, ClockVerdict.WRONG)
+        knows_time = has_majority or (self._raft.leads and self._is_settled)
+        return ClockStatus(self._verdict, self._error_ns // NS_PER_MS, ahead_ms if knows_time else None)
+
+    def _begin_again(self, now_ns: int) -> None:
+        self._readings.clear()
+        self._valid_from_ns, self._patient_until_ns = now_ns, now_ns + self._election_timeout_ns
+        self._ask_ns = self._due_ns = 0
+
+    def _decide(self, own_ns: int, now_ns: int) -> None:
+        node_id, configuration = self._raft.node_id, self._raft.configuration
+        voters = _voters(configuration)
+        self._readings = {
+            peer: reading
+            for peer, reading in self._readings.items()
+            if peer in voters and now_ns - reading.received_ns < READING_NS_MAX
+        }
+        readings = self._readings | {node_id: Reading(own_ns, own_ns)}
+        self._verdict, time_ns = judge(configuration, node_id, readings)
+        self._configuration, self._own_ns, self._error_ns = configuration, own_ns, own_ns - time_ns
+        heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
+        waits = self._verdict is ClockVerdict.DISPUTED and not voters <= heard and now_ns < self._patient_until_ns
+        self._is_settled = has_quorum(configuration, heard) and not waits
+
+    def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:
+        # A peer that has not announced these messages would close the connection on the first one.
+        node_id, term, tells_clock = self._raft.node_id, self._raft.term, self._tells_clock
+        messages: list[ClockMessage] = [
+            ClockResponse(request.sender, node_id, term, request.asked_ns, max(self._wall_ns, 0))
+            for request in self._requests
+            if tells_clock.get(request.sender)
+        ]
+        self._requests.clear()
+        if now_ns >= self._ask_ns:
+            voters = sorted(_voters(self._configuration))
+            messages += [ClockRequest(peer, node_id, term, now_ns) for peer in voters if tells_clock.get(peer)]
+            self._ask_ns = now_ns + ASK_NS
+        if self._raft.leads and not self._is_settled:
+            self._ask_ns = min(self._ask_ns, now_ns + self._election_timeout_ns // ASKS_PER_ELECTION_TIMEOUT)
+        self._due_ns = self._ask_ns
+        return tuple(messages)
+
+
+def _voters(configuration: Configuration) -> frozenset[NodeId]:
+    return configuration.voters | configuration.voters_outgoing

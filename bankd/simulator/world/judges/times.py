@@ -1,0 +1,119 @@
+"""K15: while a majority of the voters' clocks agree, every entry gets their time, whatever the leader's clock says.
+
+The judge knows the true clocks from the plan. It leaves out a clock that has jumped lately, because nodes may still go
+by what they read before.
+
+An entry may be later than the majority's time only if it follows an earlier entry by the smallest step. It may be
+earlier only if the leader could not know better: it has not heard that majority, although it has waited for an election
+timeout since it was elected, and since its own clock jumped.
+
+Limits: nothing is judged while an old program may run, because it neither tells its clock nor asks for others.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.replica.clocks import ClockResponse
+from bankd.core.replica.events import Event, Received
+from bankd.simulator.world.clocks import Clock
+from bankd.simulator.world.judges.log_records import is_quorum
+from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
+from bankd.simulator.world.plan import ClockJump, Downgrade, Fault, NodeTraits, Plan
+from bankd.simulator.world.random import PPM
+from bankd.types import NodeId
+from bankd.wire.entries import decode_batch
+
+S: Final = 1_000_000_000
+AGREE_NS: Final = 2 * S  # as in docs/contract.md
+NEAR_NS: Final = 2 * AGREE_NS + S  # of an entry to the majority's clocks, beside a round trip
+REMEMBERED_NS: Final = 10 * S  # how long a node goes by a reading
+HEARD_NS: Final = 5 * S  # a node certainly goes by a response to a request of this age
+
+
+class Times:
+    def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
+        self._cluster = cluster
+        traits = plan.traits or (NodeTraits(),) * len(plan.nodes)
+        self._clocks = {node: Clock(its) for node, its in zip(plan.nodes, traits, strict=True)}
+        self._timeout_ns = plan.product.election_timeout_ns
+        self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
+        self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)
+        # Clocks that run at different rates seem further apart than they are, by readings of different ages.
+        self._agree_ns = AGREE_NS - 4 * max(abs(its.drift_ppm) for its in traits) * self._window_ns // PPM
+        has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
+        self._all_tell = not plan.is_upgraded or (plan.upgraded == set(plan.nodes) and not has_downgrade)
+        self._jumped_ns: dict[NodeId, int] = {}
+        self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # of each process: when it asked, for each response
+        self._waits_from_ns: dict[NodeId, int] = {}  # its election or its last large jump, by its monotonic clock
+        self._latest_ns = 0  # the latest time in any entry
+
+    def fault_began(self, now_ns: int, fault: Fault) -> None:
+        if isinstance(fault, ClockJump):
+            self._clocks[fault.node].jump(fault.by_ns)
+            self._jumped_ns[fault.node] = now_ns
+            if abs(fault.by_ns) >= AGREE_NS:
+                self._waits_from_ns[fault.node] = self._clocks[fault.node].monotonic_ns(now_ns)
+
+    def process_started(self, node: NodeRecord) -> None:
+        self._heard_ns[node.name] = {}
+
+    def elected(self, node: NodeRecord) -> None:
+        self._waits_from_ns[node.name] = self._monotonic_ns(node)
+
+    def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
+        for event in events:
+            if type(event) is Received and type(response := event.message) is ClockResponse:
+                started_ns = self._clocks[node.name].monotonic_ns(node.started_ns)
+                if response.asked_ns >= max(started_ns, self._monotonic_ns(node) - self._round_trip_ns_max):
+                    self._heard_ns[node.name][response.sender] = response.asked_ns
+
+    def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
+        """A leader wrote these entries."""
+        for entry in entries:
+            if entry.term == node.leads and entry.type is EntryType.COMMANDS:
+                time_ns = decode_batch(entry.body).time_ns
+                if self._all_tell and node.log.newest.index < entry.index:
+                    self._check(node, entry, time_ns)
+                self._latest_ns = max(self._latest_ns, time_ns)
+
+    def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
+        agreeing = self._agreeing(node)
+        if not agreeing:
+            return
+        ahead_ns = time_ns - min(agreeing.values())
+        if abs(ahead_ns) <= NEAR_NS + self._round_trip_ns_max:
+            return
+        if ahead_ns > 0 and time_ns <= self._latest_ns + 1:
+            return
+        if ahead_ns < 0 and not self._has_heard(node, agreeing) and self._has_waited(node):
+            return
+        how = f"{abs(ahead_ns) / S:.0f} s {'after' if ahead_ns > 0 else 'before'}"
+        raise node.violation("K15", f"dates entry {entry.index} {how} the clocks of {', '.join(agreeing)}")
+
+    def _agreeing(self, node: NodeRecord) -> dict[NodeId, int]:
+        """Return the wall clocks of a quorum that has agreed for a while, or nothing if there is none."""
+        now_ns = self._cluster.now_ns
+        walls = {
+            name: clock.wall_ns(now_ns)
+            for name, clock in self._clocks.items()
+            if name not in self._jumped_ns or now_ns - self._jumped_ns[name] > self._window_ns
+        }
+        for earliest_ns in walls.values():
+            group = {name: wall_ns for name, wall_ns in walls.items() if 0 <= wall_ns - earliest_ns <= self._agree_ns}
+            if is_quorum(node.log.newest.members, group):
+                return group
+        return {}
+
+    def _has_heard(self, node: NodeRecord, agreeing: dict[NodeId, int]) -> bool:
+        """Whether a quorum of these clocks is the leader's own, or was read lately and after its own last jump."""
+        jumped_ns = self._clocks[node.name].monotonic_ns(self._jumped_ns.get(node.name, -HEARD_NS))
+        since_ns = max(self._monotonic_ns(node) - HEARD_NS, jumped_ns + HEARD_NS)
+        heard = {node.name, *(peer for peer, asked_ns in self._heard_ns[node.name].items() if asked_ns >= since_ns)}
+        return is_quorum(node.log.newest.members, heard & agreeing.keys())
+
+    def _has_waited(self, node: NodeRecord) -> bool:
+        return self._monotonic_ns(node) - self._waits_from_ns[node.name] >= self._timeout_ns
+
+    def _monotonic_ns(self, node: NodeRecord) -> int:
+        return self._clocks[node.name].monotonic_ns(self._cluster.now_ns)
