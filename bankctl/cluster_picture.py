@@ -15,7 +15,7 @@ from bankctl.commands.cluster import NODES, node_row, short_id
 from bankctl.output import BOLD, RED, styled, visible
 from bankctl.table import GAP, aligned, filled, width
 from bankd.client.results import rfc3339
-from bankd.cluster_view import ClusterView, problem_of, unfinished_change, warning_of
+from bankd.cluster_view import ClusterView, log_time_warning, problem_of, unfinished_change, warning_of
 from bankd.units import format_money
 
 BARS: Final = "▁▂▃▄▅▆▇█"
@@ -123,6 +123,8 @@ def notes(view: ClusterView) -> Iterator[str]:
     """What an operator should know."""
     for node in view.nodes:
         yield from (f"{node.name} {why}" for why in (problem_of(node), warning_of(node)) if why)
+    if ahead := log_time_warning(view.latest_status.clock):
+        yield f"the time {ahead}"
     yield from suspicions(view)
     if change := unfinished_change(view.latest_status):
         yield change

@@ -10,8 +10,8 @@ from typing import Final
 import attrs
 
 from bankd.errors import BankError, Code, Refusal, Unavailable
-from bankd.status import MemberStatus, NodeStatus
-from bankd.units import byte_size, format_money
+from bankd.status import ClockStatus, ClockVerdict, MemberStatus, NodeStatus
+from bankd.units import byte_size, format_money, rough_duration
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
 
@@ -153,6 +153,8 @@ class Check:
 def checks_of(view: ClusterView) -> list[Check]:
     """The checks that need nothing but the status of the nodes."""
     checks = [*map(check_reached, view.nodes), check_leader(view), check_sum(view), check_digests(view.reached)]
+    if ahead := log_time_warning(view.latest_status.clock):
+        checks.append(Check("time", True, ahead, warns=True))
     return checks if view.cluster_version is None else [*checks, check_version(view, view.cluster_version)]
 
 
@@ -181,8 +183,33 @@ def problem_of(node: NodeView) -> str:
 
 
 def warning_of(node: NodeView) -> str:
-    """What a node soon runs out of; empty: nothing."""
-    return _shortages(node, refuses_writes=False)
+    """What a node soon runs out of, and what is wrong with its clock; empty: nothing."""
+    clock = None if node.status is None else node.status.clock
+    return "; ".join(filter(None, (_shortages(node, refuses_writes=False), clock_warning(clock))))
+
+
+def clock_warning(clock: ClockStatus | None) -> str:
+    """What is wrong with a node's wall clock, in words that follow the node's name; empty: nothing that is known."""
+    if clock is None:
+        return ""
+    amount = rough_duration(abs(clock.offset_ms) / 1000)
+    if clock.verdict == ClockVerdict.WRONG:
+        side = "ahead of" if clock.offset_ms > 0 else "behind"
+        return f"has a clock that is {amount} {side} the majority's, and uses their time (set its clock)"
+    if clock.verdict == ClockVerdict.DISPUTED:
+        which = f"{amount} ahead of it" if clock.offset_ms > 0 else "that one"
+        return f"finds no majority of clocks that agree, and uses the earliest; its own is {which} (set the clocks)"
+    return ""
+
+
+def log_time_warning(clock: ClockStatus | None) -> str:
+    """Say that the log is ahead of the clocks, in words that follow "the time"; empty: it is not known to be."""
+    if clock is None or not clock.log_ahead_ms:
+        return ""
+    return (
+        f"of the log is {rough_duration(clock.log_ahead_ms / 1000)} ahead of the clocks, so new transfers get that "
+        'time (see "A wrong clock" in docs/operations.md)'
+    )
 
 
 def _shortages(node: NodeView, *, refuses_writes: bool) -> str:

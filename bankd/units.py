@@ -23,6 +23,14 @@ def byte_size(count: float) -> str:
     return f"{count:.0f} B" if unit == "B" else f"{count / BYTES_PER_UNIT[unit]:.1f} {unit}"
 
 
+def rough_duration(seconds: float) -> str:
+    """Write a duration in the largest unit of which there are two: 40 s, 90 min, 31 days, 10 years."""
+    for unit, size in (("years", 365 * 86_400), ("days", 86_400), ("h", 3_600), ("min", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
 def format_money(minor_units: int) -> str:
     """The decimal text of any int of minor units, negative ones too (the system's accounts)."""
     whole, fraction = divmod(abs(minor_units), 10**MINOR_DIGITS)

@@ -15,6 +15,7 @@ from bankd.cluster_view import (
     ClusterView,
     NodeView,
     checks_of,
+    log_time_warning,
     problem_of,
     reached_elsewhere,
     unfinished_change,
@@ -117,6 +118,8 @@ def status(context: CommandContext) -> Exit:
     for node in view.nodes:
         for told in filter(None, (reached_elsewhere(node), problem_of(node), warning_of(node))):
             context.printer.note(f"{node.name} {told}")
+    if ahead := log_time_warning(view.latest_status.clock):
+        context.printer.note(f"the time {ahead}")
     if change := unfinished_change(view.latest_status):
         context.printer.note(change)
     if advice := upgrade_advice(view):

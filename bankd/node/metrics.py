@@ -14,10 +14,11 @@ from bankd.http.metrics import certificate_metrics, histogram_family
 from bankd.node.counters import Counters
 from bankd.node.node import Node
 from bankd.node.view import UNSEEN
-from bankd.status import MeshStatus, NodeStatus
+from bankd.status import ClockStatus, ClockVerdict, MeshStatus, NodeStatus
 from bankd.tls.chain import Certificate
 from bankd.wire.methods import Method
 
+MS_PER_S: Final = 1e3
 US_PER_S: Final = 1e6
 NS_PER_S: Final = 1e9
 
@@ -80,6 +81,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
             "Time of the last entry in the newest snapshot, since 1970.",
             node.snapshot_manager.newest_time_ns / NS_PER_S,
         )
+    yield from _clock(node.replica.clock_status)
     mesh = node.view.members()
     yield from _peers(status, mesh)
     yield _members(mesh)
@@ -92,6 +94,25 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
         "bank_event_loop_delay_seconds", "How late the clock's ticks ran.", node.counters.event_loop_delay
     )
     yield from node.more_metrics()
+
+
+def _clock(clock: ClockStatus) -> Iterator[Metric]:
+    verdicts = GaugeMetricFamily(
+        "bank_clock_verdict", "1 for how this node's clock compares with the voters', else 0.", labels=["verdict"]
+    )
+    for verdict in ClockVerdict:
+        verdicts.add_metric([verdict], clock.verdict == verdict)
+    yield verdicts
+    yield GaugeMetricFamily(
+        "bank_clock_offset_seconds",
+        "How far this node's clock is ahead of the time that it uses for entries. 0 while it agrees with a majority.",
+        clock.offset_ms / MS_PER_S,
+    )
+    yield GaugeMetricFamily(
+        "bank_log_time_ahead_seconds",
+        "How far the time of the last entry is ahead of the clocks. 0 below 10 seconds, and while it is unknown.",
+        (clock.log_ahead_ms or 0) / MS_PER_S,
+    )
 
 
 def _peers(status: NodeStatus, mesh: MeshStatus) -> Iterator[Metric]:

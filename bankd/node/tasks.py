@@ -22,6 +22,7 @@ from trio_util import periodic
 
 from bankd.config import Config
 from bankd.node.acceptor import Acceptor
+from bankd.node.clock_watch import watch_clock
 from bankd.node.environment import Environment, WorkerThread
 from bankd.node.gossiper import Gossiper
 from bankd.node.history_repair import repair_history
@@ -63,6 +64,7 @@ async def run_tasks(
         core.start_soon(node.receiver.run)
         core.start_soon(node.spare_appends.run)
         core.start_soon(watch_supplies, config, environment, node)
+        core.start_soon(watch_clock, node)
         core.start_soon(acceptor.check_connections)
         core.start_soon(watch_files, refresh, worker_thread, environment.reload)
         core.start_soon(gossiper.run)

@@ -88,6 +88,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lost data, and does not vote until it has all of it again"
+      - alert: BankClockWrong
+        expr: bank_clock_offset_seconds != 0 and ignoring (verdict) bank_clock_verdict{verdict="wrong"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from the majority's by {{ $value | humanizeDuration }}
+      - alert: BankClocksDisagree
+        expr: max by (job) (bank_clock_verdict{verdict="disputed"} * ignoring (verdict) bank_raft_is_leader) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No majority of the clocks agrees, so the earliest one dates transfers
+      - alert: BankLogTimeAhead
+        expr: max by (job) (bank_log_time_ahead_seconds) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: New transfers are dated {{ $value | humanizeDuration }} ahead of the clocks
       - alert: BankSnapshotFailed
         expr: increase(bank_snapshots_total{result="failed"}[1h]) > 0
         labels: {severity: warning}

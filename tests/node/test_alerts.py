@@ -195,6 +195,20 @@ async def node_and_data_are_lost(world, leader, folder):
     await world.start(damaged)
 
 
+async def clock_of_the_leader_is_wrong(world, leader, folder):
+    world.hosts[leader].wall_offset_ns = 3_600 * 10**9
+
+
+async def clocks_all_differ(world, leader, folder):
+    for hours, host in enumerate(world.hosts.values()):
+        host.wall_offset_ns = hours * 3_600 * 10**9
+
+
+async def clocks_were_all_ahead(world, leader, folder):
+    for host in world.hosts.values():
+        host.wall_offset_ns = -3_600 * 10**9
+
+
 FAULTS = [
     (nothing, 75, {}),
     (node_dies, 75, {"BankNodeDown": 1}),
@@ -212,6 +226,9 @@ FAULTS = [
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),
     (certificate_is_old, 15, {"BankCertificateExpires": 1}),
+    (clock_of_the_leader_is_wrong, 45, {"BankClockWrong": 1}),
+    (clocks_all_differ, 45, {"BankClocksDisagree": 1}),
+    (clocks_were_all_ahead, 45, {"BankLogTimeAhead": 1}),
     # The node that has no vote still believes in the last leader.
     (
         node_and_data_are_lost,
