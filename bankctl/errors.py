@@ -13,6 +13,7 @@ import attrs
 
 from bankd import errors
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError
+from bankd.types import REVERSALS_MAX
 from bankd.units import format_money
 
 NOTHING_CHANGED: Final = "nothing was changed"
@@ -166,7 +167,9 @@ def message_of(error: BankError) -> str:
     metadata = error.metadata
     if isinstance(error, errors.InsufficientFunds) and {"from", "available", "needed"} <= metadata.keys():
         return f"{metadata['from']} has {format_money(error.available)}, {format_money(error.needed)} needed"
-    if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and error.left:
+    if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and "limit" not in metadata:
+        if not error.left:
+            return f"nothing of transfer {metadata['reverses']} could be reversed"
         left, needed = format_money(error.left), format_money(int(metadata["needed"]))
         return f"{left} of transfer {metadata['reverses']} is left to reverse, {needed} needed"
     return str(error)
@@ -175,7 +178,9 @@ def message_of(error: BankError) -> str:
 def hint_of(error: BankError, code: Exit) -> str:
     tx_id = error.metadata.get("client_tx_id", "")
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
-        return f"it was refused, is returned already, or is a reversal itself; see: bankctl status {error.metadata['reverses']}"
+        causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
+        advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes
+        return f"{advice}; see: bankctl status {error.metadata['reverses']}"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"transfer {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):

@@ -513,7 +513,7 @@ export enum TransferStatus {
   COMMITTED_LIMIT_EXCEEDED = 4,
 
   /**
-   * more than was left of the transfer to reverse, or no such transfer
+   * more than was left of the transfer to reverse, no such transfer, or its 101st reversal
    *
    * @generated from enum value: COMMITTED_INVALID_REVERSAL = 5;
    */
