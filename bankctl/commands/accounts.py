@@ -11,7 +11,7 @@ from bankctl.output import Listing, Record
 from bankctl.periods import nanoseconds
 from bankd.client import Account
 from bankd.client.results import read_name, rfc3339
-from bankd.errors import Exit
+from bankd.errors import BankError, Exit
 from bankd.types import AtLeast, Linearizable, ReadMode
 from bankd.units import format_money
 
@@ -19,6 +19,10 @@ if TYPE_CHECKING:
     from datetime import datetime, tzinfo
 
 PAGE_ROWS: Final = 1000  # the most that one ListAccounts answers
+MIXED_MOMENTS: Final = (
+    "the balances are not of one moment, and may not add up to 0: the bank changed meanwhile, "
+    "and the node runs an older program (upgrade it, or list them while nothing is paid)"
+)
 
 LISTED: Final = (
     Column("account", TEXT),
@@ -61,20 +65,29 @@ def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
 
 
 def list_all(context: CommandContext, *, after: str, limit: int | None, system: bool, read: ReadMode) -> Exit:
-    """Accounts by pages, each as of its own index: a long list is not a snapshot."""
+    """List the accounts as they were when the first page was read."""
     context.printer.listing(Listing("accounts", LISTED, pages(context, after, limit, system, read)))
     return Exit.OK
 
 
 def pages(context: CommandContext, after: str, limit: int | None, system: bool, read: ReadMode) -> Iterator[Row]:
-    left = limit
+    left, index, is_one_moment = limit, None, True
     while left is None or left > 0:
         rows = PAGE_ROWS if left is None else min(left, PAGE_ROWS)
-        page = context.bank.list_accounts(after=after, limit=rows, system=system, read=read, timeout_s=context.left_s())
+        try:
+            page = context.bank.list_accounts(
+                after=after, limit=rows, system=system, read=read, timeout_s=context.left_s(), at_index=index
+            )
+        except BankError as error:
+            if index is None or error.reason != "PROGRAM_TOO_OLD":
+                raise
+            context.printer.warn(MIXED_MOMENTS)
+            index, is_one_moment = None, False
+            continue
         yield from map(row_of, page.accounts)
-        if not page.more or not page.accounts:
+        if not page.next_after:
             return
-        after = page.accounts[-1].account
+        after, index = page.next_after, page.index if is_one_moment else None
         left = None if left is None else left - len(page.accounts)
 
 

@@ -11,6 +11,7 @@ from typing import Self, Unpack
 
 from bankd.client.aio_driver import AioDriver
 from bankd.client.bank_operations import PAGE_TRANSFERS_MAX, BankOperations, Conditions, LocalOperations, begin_watch
+from bankd.client.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.environment import SYSTEM, Environment
 from bankd.client.options import (
@@ -21,7 +22,7 @@ from bankd.client.options import (
     FilePath,
     parse_url,
 )
-from bankd.client.results import Change, ChangesPage, Transfer
+from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.client.watch import OnError
 from bankd.types import LINEARIZABLE, ReadMode
@@ -96,6 +97,25 @@ class BankClient:
     list_transfers = BankOperations.list_transfers
     list_changes = BankOperations.list_changes
     get_balance_at = BankOperations.get_balance_at
+
+    async def iter_accounts(
+        self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
+    ) -> AsyncIterator[Account]:
+        """All accounts that follow `after`, as they were when the first page was read. `timeout_s` is for each page.
+
+        Raises:
+          BankError: the bank changed between two pages, and the node's program cannot look back (reason "PROGRAM_TOO_OLD").
+        """
+        index = None
+        while True:
+            page = await self.list_accounts(
+                after=after, limit=PAGE_ACCOUNTS_MAX, system=system, read=read, timeout_s=timeout_s, at_index=index
+            )
+            for account in page.accounts:
+                yield account
+            if not page.more:
+                return
+            after, index = page.next_after, page.index
 
     async def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]

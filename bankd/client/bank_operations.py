@@ -12,7 +12,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypedDict, TypeVar, Unpack, cast
 
 from bankd.client import calls
-from bankd.client.arguments import moment, read_mode, seconds
+from bankd.client.arguments import moment, read_mode, seconds, whole
 from bankd.client.options import BATCH_SIZE, ONE_TRY, ClientOptions
 from bankd.client.pending import Call
 from bankd.client.results import (
@@ -29,7 +29,7 @@ from bankd.client.transfers import TransferBatch, TransferRow
 from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import AccountNotFound
-from bankd.types import LINEARIZABLE, AccountId, ReadMode, TransferStatus
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, Linearizable, LogIndex, ReadMode, TransferStatus
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -159,9 +159,23 @@ class BankOperations(Client, Protocol):
         system: bool = False,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
+        at_index: int | None = None,
     ) -> AccountsPage:
-        """A page of at most `limit` accounts (1 to 1,000) that follow `after`; `system` includes those that begin with "@"."""
-        return await _run(self, calls.list_accounts(after, limit, system, _read_mode(self, read, None)), timeout_s)
+        """A page of at most `limit` accounts (1 to 1,000) that follow `after`; `system` includes those that begin with "@".
+
+        With `at_index` it has them as they were right after that log index. So for a list of one moment, pass the `index`
+        of the first page as the `at_index` of all others, and `next_after` as `after`. `iter_accounts` does this by itself.
+
+        Raises:
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node cannot look back ("PROGRAM_TOO_OLD").
+        """
+        mode = _read_mode(self, read, None)
+        if at_index is not None:
+            at_index = whole("at_index", at_index)
+            if not 0 < at_index < 2**64:
+                raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
+            mode = mode if isinstance(mode, Linearizable) else AtLeast(LogIndex(at_index))
+        return await _run(self, calls.list_accounts(after, limit, system, mode, at_index or 0), timeout_s)
 
     async def list_transfers(
         self,

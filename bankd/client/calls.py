@@ -60,7 +60,7 @@ from bankd.types import (
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
-from bankd.wire.hello import Feature
+from bankd.wire.hello import PROGRAM_TOO_OLD, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.snapshot_codec import snapshot_not_found
@@ -114,16 +114,22 @@ def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
     return Balance(account, balance, index, age_ms, mode)
 
 
-def list_accounts(after: str, limit: int, system: bool, mode: ReadMode) -> Call[AccountsPage]:
+def list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> Call[AccountsPage]:
+    """An older node ignores `at_index`. Its page is right nevertheless if it has applied exactly that index."""
     after, limit = text("after", after), whole("limit", limit)
     _raise_if(validate_account_id(after, system_allowed=True) if after else None)
     _raise_if(_judge_limit(limit))
 
     def decode(body: bytes) -> AccountsPage:
         page, index, age_ms = codec.decode_list_accounts(body)
-        return AccountsPage(tuple(_account(record, index) for record in page.records), page.more, index, age_ms)
+        if at_index and index != at_index:
+            message = f"the node runs an older program, which cannot list the accounts as of index {at_index}"
+            raise to_error(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"index": str(index)}))
+        accounts = tuple(_account(record, index) for record in page.records)
+        next_after = page.next_after or (accounts[-1].account if page.more and accounts else "")
+        return AccountsPage(accounts, page.more, index, age_ms, next_after)
 
-    return Call(Method.LIST_ACCOUNTS, codec.encode_list_accounts(after, limit, system, mode), decode)
+    return Call(Method.LIST_ACCOUNTS, codec.encode_list_accounts(after, limit, system, mode, at_index), decode)
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:

@@ -237,17 +237,22 @@ class TransferRequest(_Result):
 
 @attrs.frozen(getstate_setstate=False)
 class AccountsPage(_Result):
-    """Accounts in byte order of their ids; `more` says that another page follows the last one."""
+    """Accounts in byte order of their ids; `more` says that another page follows, whose `after` is `next_after`.
+
+    A page that was asked for with `at_index` may be short, or even empty, although others follow.
+    """
 
     accounts: tuple[Account, ...]
     more: bool
     index: int
     age_ms: int
+    next_after: str = attrs.field(default="", eq=False)
 
     def to_dict(self) -> Json:
         """For JSON; see the module."""
         accounts = [account.to_dict() for account in self.accounts]
-        return {"accounts": accounts, "more": self.more, "index": str(self.index), "age_ms": str(self.age_ms)}
+        page = {"accounts": accounts, "more": self.more, "index": str(self.index), "age_ms": str(self.age_ms)}
+        return _known({**page, "next_after": self.next_after or None})
 
 
 @attrs.frozen(getstate_setstate=False)

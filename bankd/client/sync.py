@@ -16,6 +16,7 @@ from bankd.client.bank_operations import (
     blocking,
     run_blocking,
 )
+from bankd.client.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
@@ -25,7 +26,7 @@ from bankd.client.options import (
     FilePath,
     parse_url,
 )
-from bankd.client.results import Change, ChangesPage, Transfer
+from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync_driver import SyncDriver
 from bankd.client.watch import OnError
@@ -101,6 +102,24 @@ class SyncBankClient:
     list_transfers = blocking(BankOperations.list_transfers)
     list_changes = blocking(BankOperations.list_changes)
     get_balance_at = blocking(BankOperations.get_balance_at)
+
+    def iter_accounts(
+        self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
+    ) -> Iterator[Account]:
+        """All accounts that follow `after`, as they were when the first page was read. `timeout_s` is for each page.
+
+        Raises:
+          BankError: the bank changed between two pages, and the node's program cannot look back (reason "PROGRAM_TOO_OLD").
+        """
+        index = None
+        while True:
+            page = self.list_accounts(
+                after=after, limit=PAGE_ACCOUNTS_MAX, system=system, read=read, timeout_s=timeout_s, at_index=index
+            )
+            yield from page.accounts
+            if not page.more:
+                return
+            after, index = page.next_after, page.index
 
     def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]

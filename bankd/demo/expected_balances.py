@@ -9,13 +9,12 @@ from typing import Final
 
 import attrs
 
-from bankd.client import Account, SyncBankClient, Transfer
+from bankd.client import SyncBankClient, Transfer
 from bankd.types import TransferStatus
 from bankd.units import format_money
 
 # Opening balances in minor units. Fixed request ids make it harmless to open the accounts again.
 SAMPLE_ACCOUNTS: Final = {"alice": 1_000_00, "bob": 500_00, "carol": 250_00, "dave": 0}
-PAGE_MAX: Final = 1000
 
 
 @attrs.define
@@ -30,7 +29,7 @@ class ExpectedBalances:
         """Open the sample accounts where they do not exist, and begin with the balances that all accounts have."""
         for account, balance in SAMPLE_ACCOUNTS.items():
             client.create_account(account, initial_balance=balance, request_id=f"demo-{account}")
-        return cls({account.account: account.balance for account in all_accounts(client)})
+        return cls({account.account: account.balance for account in client.iter_accounts(system=True)})
 
     def record(self, transfer: Transfer) -> None:
         self.acknowledged.append(transfer)
@@ -40,7 +39,7 @@ class ExpectedBalances:
 
     def differences(self, client: SyncBankClient) -> Iterator[str]:
         """Yield one line for everything where the cluster differs from this record."""
-        found = {account.account: account.balance for account in all_accounts(client)}
+        found = {account.account: account.balance for account in client.iter_accounts(system=True)}
         for name in sorted(self.balances.keys() | found.keys()):
             if self.balances.get(name) != found.get(name):
                 yield f"{name} has {found.get(name)} cents, and {self.balances.get(name)} are expected"
@@ -50,17 +49,6 @@ class ExpectedBalances:
             recorded = client.get_transfer_status(transfer.tx_id)
             if recorded is None or (recorded.status, recorded.index) != (transfer.status, transfer.index):
                 yield f"acknowledged: {transfer}; recorded: {recorded}"
-
-
-def all_accounts(client: SyncBankClient) -> list[Account]:
-    """Every account, the system's too, page by page."""
-    accounts: list[Account] = []
-    more = True
-    while more:
-        page = client.list_accounts(after=accounts[-1].account if accounts else "", limit=PAGE_MAX, system=True)
-        accounts += page.accounts
-        more = page.more
-    return accounts
 
 
 def sample_balances(expected: ExpectedBalances) -> str:

@@ -88,28 +88,32 @@ class GetAccountResponse(_message.Message):
     def __init__(self, account: _Optional[_Union[Account, _Mapping]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ListAccountsRequest(_message.Message):
-    __slots__ = ("after", "limit", "system", "read")
+    __slots__ = ("after", "limit", "system", "read", "at_index")
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    AT_INDEX_FIELD_NUMBER: _ClassVar[int]
     after: str
     limit: int
     system: bool
     read: _bank_pb2.ReadOptions
-    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+    at_index: int
+    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ListAccountsResponse(_message.Message):
-    __slots__ = ("accounts", "more", "index", "age_ms")
+    __slots__ = ("accounts", "more", "index", "age_ms", "next_after")
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
     accounts: _containers.RepeatedCompositeFieldContainer[Account]
     more: bool
     index: int
     age_ms: int
-    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+    next_after: str
+    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
     __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix")

@@ -1,4 +1,4 @@
-"""Read from history files for the ledger: the rows with certain ids, or a page of a history (core/ledger/filed.py).
+"""Read from history files for the ledger: the rows with certain ids, a page of a history, or past balances (core/ledger/filed.py).
 
 A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the interpreter's lock.
 """
@@ -11,9 +11,11 @@ from typing import Final, Protocol
 
 import attrs
 
+from bankd.core.ledger.accounts import OPENING_NUMBER
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
+    BalancesWanted,
     FiledIds,
     FiledTransfer,
     HistoryFile,
@@ -33,7 +35,7 @@ from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history_format import HistoryBlock
 from bankd.storage.history_reader import HistoryReader
 from bankd.storage.id_index import Found, IdIndex
-from bankd.types import LogIndex, TimeNs
+from bankd.types import LogIndex, TimeNs, TransferStatus
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
@@ -129,6 +131,8 @@ def read_history(files: HistoryFiles, wanted: Wanted) -> Work[RowsRead | PageRea
     """Read what the ledger wants. Raises SnapshotDamaged, HistoryUnreadable and SegmentUnusable."""
     if isinstance(wanted, PageWanted):
         return (yield from _read_page(files, wanted))
+    if isinstance(wanted, BalancesWanted):
+        return (yield from _read_balances(files, wanted))
     return (yield from _read_rows(files, wanted))
 
 
@@ -283,3 +287,28 @@ def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
     """Return what an account held before this row, or None if it had no transfer until then."""
     found = next(files.balances_of(number, 0, row, newest_first=True), None)
     return None if found is None else found[1]
+
+
+def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[PageRead]:
+    """An account held what it held before its next transfer. So only the files since the log index are read, in order."""
+    begin = max(wanted.begin, (yield from blocking(partial(files.first_row_behind, wanted.at_index))))
+    found = dict[int, int]()
+    while begin < wanted.end:
+        end = min((yield from blocking(partial(files.reader_of, begin))).end_row, wanted.end)
+        missing = (number for number in wanted.numbers if number not in found and number != OPENING_NUMBER)
+        while step := list(islice(missing, BLOCKS_STEP)):
+            found.update((yield from blocking(partial(_balances_before_next, files, step, begin, end))))
+        begin = end
+    pairs = zip(wanted.numbers, wanted.page.records, strict=True)
+    return PageRead((), tuple([found.get(number, record.balance) for number, record in pairs]), None, None, 0)
+
+
+def _balances_before_next(files: HistoryFiles, numbers: Sequence[int], begin: int, end: int) -> dict[int, int]:
+    """Return what the accounts held before row `begin`. Those without a transfer from there to `end` are left out."""
+    found = {}
+    for number in numbers:
+        for row, after in islice(files.balances_of(number, begin, end, newest_first=False), 1):
+            transfer = files.transfer(row)
+            moved = transfer.record.amount if transfer.record.status is TransferStatus.COMMITTED_OK else 0
+            found[number] = after + moved if transfer.source == number else after - moved
+    return found

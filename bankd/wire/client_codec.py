@@ -234,15 +234,15 @@ def decode_get_account(body: bytes) -> tuple[AccountRecord, LogIndex, int]:
     return _account(response.account), LogIndex(response.index), response.age_ms
 
 
-def encode_list_accounts(after: str, limit: int, system: bool, mode: ReadMode) -> bytes:
+def encode_list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> bytes:
     return ledger_pb2.ListAccountsRequest(
-        after=after, limit=limit, system=system, read=encode_read_mode(mode)
+        after=after, limit=limit, system=system, read=encode_read_mode(mode), at_index=at_index
     ).SerializeToString()
 
 
 def decode_list_accounts(body: bytes) -> tuple[AccountsPage, LogIndex, int]:
     response = parse(ledger_pb2.ListAccountsResponse, body)
-    page = AccountsPage(tuple(map(_account, response.accounts)), response.more)
+    page = AccountsPage(tuple(map(_account, response.accounts)), response.more, response.next_after)
     return page, LogIndex(response.index), response.age_ms
 
 

@@ -48,6 +48,7 @@ from bankd.types import (
     AtLeast,
     Bounded,
     Lease,
+    Linearizable,
     LogIndex,
     NodeId,
     ReadMode,
@@ -276,7 +277,10 @@ def _list_accounts(body: bytes) -> Read | Refusal:
         return Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message)
     if request.after and (refusal := validate_account_id(request.after, system_allowed=True)):
         return refusal
-    return Read(ListAccounts(request.after, limit, request.system), decode_read_mode(request.read))
+    mode = decode_read_mode(request.read)
+    if request.at_index and not isinstance(mode, Linearizable):  # any node that has applied as much has the same page
+        mode = AtLeast(LogIndex(request.at_index))
+    return Read(ListAccounts(request.after, limit, request.system, request.at_index), mode)
 
 
 def _list_transfers(body: bytes) -> Read | Refusal:

@@ -33,6 +33,7 @@ from bankd.core.ledger.queries import (
     GetAccount,
     GetBalance,
     GetTransfer,
+    ListAccounts,
     ListChanges,
     ListTransfers,
     Mark,
@@ -110,10 +111,8 @@ def encode_response(
         case AccountFound(record=account):
             response = ledger_pb2.GetAccountResponse(account=_account(account), index=index, age_ms=age_ms)
             return response.SerializeToString()
-        case AccountsPage(records=records, more=more):
-            accounts = map(_account, records)
-            page = ledger_pb2.ListAccountsResponse(accounts=accounts, more=more, index=index, age_ms=age_ms)
-            return page.SerializeToString()
+        case AccountsPage():
+            return _accounts_page(request, result, index, age_ms)
         case TransfersPage():
             return _transfers_page(request, result, index, age_ms)
         case ChangesPage():
@@ -225,6 +224,20 @@ def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> by
         **{"from": bank_pb2.AccountId(id=record.source)},  # a keyword, so it cannot be written out
     )
     return response.SerializeToString()
+
+
+def _accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    at_index = request.query.at_index if isinstance(request, Read) and isinstance(request.query, ListAccounts) else 0
+    if at_index > index:
+        message = f"the log has reached index {index}, and the accounts after index {at_index} were asked for"
+        return Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(index)})
+    return ledger_pb2.ListAccountsResponse(
+        accounts=map(_account, page.records),
+        more=page.more,
+        index=at_index or index,
+        age_ms=age_ms,
+        next_after=page.next_after,
+    ).SerializeToString()
 
 
 def _transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_ms: int) -> bytes:

@@ -2,12 +2,14 @@
 
 import re
 
+import attrs
 import pytest
 
 from bankctl import command_context
 from bankctl.outcomes import missing_at
 from bankd.errors import Code, Exit, Refusal
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
+from tests.core.ledger.bank import batch
 
 UUID7 = r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"
 
@@ -320,3 +322,35 @@ def test_a_memo_is_not_sent_to_a_node_that_would_ignore_it(ask):
     ran = ask("transfer acct1 acct2 1.00 --tx-id t1 --memo rent")
     assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs ")
     assert ask("status t1").exit is Exit.NOT_FOUND
+
+
+def test_reversal_beyond_the_limit_names_the_limit_and_what_to_do(ask, server):  # K20
+    server.reads = 4
+    ask("transfer acct1 acct2 3.00 --tx-id t1")
+    server.bank.apply(batch(*[(f"r{number}", "acct2", "acct1", 1, "", "", "t1") for number in range(100)]))
+    ran = ask("reverse t1")
+    assert (ran.exit, ran.err) == (
+        Exit.REFUSED,
+        "error: INVALID_REVERSAL: transfer t1 has 100 reversals already, which is the limit for one transfer "
+        "(pay the rest back with bankctl transfer; see: bankctl status t1)\n",
+    )
+
+
+@pytest.mark.parametrize(
+    ("is_old", "is_busy", "adds_up"), [(False, True, True), (True, False, True), (True, True, False)]
+)
+def test_list_of_accounts_is_of_one_moment_or_says_that_it_is_not(ask, server, monkeypatch, is_old, is_busy, adds_up):
+    respond = server._respond
+
+    def respond_to_page(method, request):
+        if is_busy:
+            server.bank.apply(batch((f"t{len(server.requests)}", "acct1", "acct2", 1)))
+        query = attrs.evolve(request.query, at_index=0) if is_old else request.query
+        return respond(method, attrs.evolve(request, query=query))
+
+    monkeypatch.setattr(server, "_respond", respond_to_page)
+    monkeypatch.setattr("bankctl.commands.accounts.PAGE_ROWS", 1)
+    ran = ask("account list --system -o json")
+    balances = [int(account["balance"]) for account in ran.json["accounts"]]
+    assert (ran.exit, len(balances), sum(balances) == 0) == (Exit.OK, 3, adds_up)
+    assert ran.err.count("not of one moment") == (not adds_up)

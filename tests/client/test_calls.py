@@ -353,3 +353,29 @@ def test_reversal_beyond_the_limit_names_it_unless_all_was_returned(server, amou
         assert ("has 100 reversals already" in str(refused.value)) is names_limit
         assert refused.value.metadata.get("limit") == ("100" if names_limit else None)
         assert bank.reverse("t", tx_id="r99").repeated, "the last one that was made may be sent again"
+
+
+@every_client
+async def test_accounts_as_of_an_index_are_not_changed_by_what_follows(client, server):
+    first = await client.list_accounts(limit=1)
+    await client.transfer("a", "b", 7)
+    await client.create_account("c")
+    for read in (LINEARIZABLE, Stale()):
+        rest = await client.list_accounts(after=first.next_after, at_index=first.index, read=read)
+        assert [(one.account, one.balance, one.index) for one in rest.accounts] == [("b", 0, first.index)]
+        assert (rest.more, rest.next_after) == (False, "")
+    with pytest.raises(BankError, match="the log has reached index 4"):
+        await client.list_accounts(at_index=5)
+
+
+def test_accounts_that_are_iterated_add_up_to_zero_while_money_moves(client, monkeypatch):
+    monkeypatch.setattr("bankd.client.sync.PAGE_ACCOUNTS_MAX", 1)
+    listed = [(one.balance, client.transfer("a", "b", 7))[0] for one in client.iter_accounts(system=True)]
+    assert listed == [-1000, 1000, 0]
+
+
+async def test_accounts_that_a_task_iterates_add_up_to_zero_while_money_moves(server, monkeypatch):
+    monkeypatch.setattr("bankd.client.aio.PAGE_ACCOUNTS_MAX", 1)
+    async with BankClient(server.address) as bank:
+        listed = [(one.balance, await bank.transfer("a", "b", 7))[0] async for one in bank.iter_accounts(system=True)]
+    assert listed == [-1000, 1000, 0]

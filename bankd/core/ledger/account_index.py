@@ -13,7 +13,7 @@ Limits: 8 MB for a million transfers, and 0.1 KB for each account that took part
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final
 
@@ -39,34 +39,48 @@ class AccountIndex:
 
     def catch_up(self, number: int) -> bool:
         """Do one step to bring the index up to date for this account. Return whether nothing is left to do."""
-        return self._index_rows() and self._store_balances(number)
+        return self.catch_up_to(len(self._transfers), (number,))
 
-    def _index_rows(self) -> bool:
+    def catch_up_to(self, row: int, numbers: Iterable[int]) -> bool:
+        """Do one step towards the balances of these accounts before this row. Return whether nothing is left to do."""
+        if not self._index_rows(row):
+            return False
+        stores_left = STEP_ROWS // BALANCE_EVERY
+        for number in numbers:
+            stores_left -= self._store_balances(number, stores_left)
+            if stores_left < 0:
+                return False
+        return True
+
+    def _index_rows(self, goal: int) -> bool:
+        """Index some of the rows before row `goal`. Return whether none is left."""
         self.rows = max(self.rows, self._transfers.first_row)
-        end = min(self.rows + STEP_ROWS, len(self._transfers))
+        end = max(self.rows, min(self.rows + STEP_ROWS, goal))
         self._rows_of += [None] * (len(self._accounts.ids) - len(self._rows_of))
         rows_of = self._rows_of
         for row, (source, target) in enumerate(self._transfers.accounts_of(self.rows, end), self.rows):
             (rows_of[source] or self._begin(source)).append(row)
             (rows_of[target] or self._begin(target)).append(row)
         self.rows = end
-        return end == len(self._transfers)
+        return end >= goal
 
     def _begin(self, number: int) -> "array[int]":
         rows = self._rows_of[number] = array("I")
         return rows
 
-    def _store_balances(self, number: int) -> bool:
+    def _store_balances(self, number: int, stores_max: int) -> int:
+        """Store at most so many of the missing balances of an account. Return how many were missing."""
         rows, first = self._rows(number), self._first.get(number, 0)
         wanted = (len(rows) - first) // BALANCE_EVERY + 1
         if wanted == 1:
-            return True
+            return 0
         stored = self._stored.setdefault(number, array("q", [self._first_balance(number)]))
-        for place in range(len(stored), min(wanted, len(stored) + STEP_ROWS // BALANCE_EVERY)):
+        missing = wanted - len(stored)
+        for place in range(len(stored), min(wanted, len(stored) + stores_max)):
             end = first + place * BALANCE_EVERY
             before = rows[end - BALANCE_EVERY : end]
             stored.append(stored[-1] + self._transfers.change(before, number))
-        return len(stored) == wanted
+        return missing
 
     def forget(self, end: int) -> None:
         """Forget the rows before row `end`. The transfers have them still."""

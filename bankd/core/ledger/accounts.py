@@ -15,7 +15,6 @@ account takes about 200 bytes, its id included.
 
 from array import array
 from bisect import bisect_left
-from itertools import islice
 from typing import Final
 
 import attrs
@@ -28,6 +27,7 @@ from bankd.types import BALANCE_MIN, OPENING_ACCOUNT, AccountId, LogIndex, TimeN
 
 OPENING_NUMBER: Final = 0
 PAGE_RECORDS_MAX: Final = 1000
+IDS_READ_MAX: Final = 5_000  # for a page of a past moment, which skips the accounts that were opened since
 
 
 @attrs.define(eq=False)
@@ -101,7 +101,7 @@ class Accounts:
 
     def as_opened(self, number: int) -> AccountRecord:
         """Return an account with the balance that it was opened with."""
-        return attrs.evolve(self._record(number), balance=self._initial_balances[number])
+        return self.record(number, self._initial_balances[number])
 
     def opening(self, account: AccountId) -> tuple[int, int] | None:
         """Return the log index at which the account was opened, and its opening balance."""
@@ -115,7 +115,7 @@ class Accounts:
 
     def find(self, account: AccountId) -> AccountRecord | None:
         number = self.numbers.get(account)
-        return None if number is None else self._record(number)
+        return None if number is None else self.record(number, self.balances[number])
 
     def prepare_page(self) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
@@ -123,17 +123,34 @@ class Accounts:
 
     def page(self, after: str, limit: int, *, system: bool) -> tuple[tuple[AccountRecord, ...], bool]:
         """Return the accounts that follow `after` in byte order, and whether more follow. `limit` is cut to 1 to 1,000."""
+        numbers, next_after = self.find_page(after, limit, system=system, count=len(self.ids))
+        return tuple([self.record(number, self.balances[number]) for number in numbers]), bool(next_after)
+
+    def find_page(self, after: str, limit: int, *, system: bool, count: int) -> tuple[list[int], str]:
+        """Return the numbers of a page of the first `count` accounts, and the id that the next page follows, or "".
+
+        The page ends early, and may even be empty, if many other accounts were skipped.
+        """
         while not self.prepare_page():
             pass
-        limit = min(max(limit, 1), PAGE_RECORDS_MAX)
+        limit, found = min(max(limit, 1), PAGE_RECORDS_MAX), list[int]()
         shown = (id_ for id_ in self._sorted_ids.after(after) if system or not id_.startswith(SYSTEM_PREFIX))
-        found = [self._record(self.numbers[id_]) for id_ in islice(shown, limit + 1)]
-        return tuple(found[:limit]), len(found) > limit
+        for ids_read, id_ in enumerate(shown):
+            number = self.numbers[id_]
+            if number >= count:
+                if ids_read >= IDS_READ_MAX:
+                    return found, id_
+            elif len(found) == limit:
+                return found, self.ids[found[-1]]
+            else:
+                found.append(number)
+        return found, ""
 
-    def _record(self, number: int) -> AccountRecord:
+    def record(self, number: int, balance: int) -> AccountRecord:
+        """Return an account with a balance that it has, or had."""
         return AccountRecord(
             account=self.ids[number],
-            balance=self.balances[number],
+            balance=balance,
             initial_balance=self._initial_balances[number],
             created_index=LogIndex(self._created_indexes[number]),
             created_ns=TimeNs(self._created_times[number]),

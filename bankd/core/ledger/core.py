@@ -12,7 +12,7 @@ contains, and nothing is raised.
 | `accounts`, `transfers`, `transfer_index`, `entry_runs`, `sparse_texts` | the state |
 | `history`, `account_index` | find recorded transfers |
 | `filed`, `read_back` | transfers and requests that have left the memory for history files |
-| `sorted_ids` | lists accounts in order |
+| `sorted_ids`, `past_accounts` | list accounts in order, also as they were at a log index |
 | `changes` | list openings and transfers in log order |
 | `marks` | tells positions of this ledger from those of others |
 | `digest` | the state digest |
@@ -37,10 +37,11 @@ from bankd.core.ledger.apply_transfers import TransferApplier
 from bankd.core.ledger.changes import Changes
 from bankd.core.ledger.commands import Command, CreateAccount, Malformed, Outcome, SubmitTransfers, Unreadable
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
-from bankd.core.ledger.filed import Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.filed import BalancesWanted, Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.ledger.history import History
 from bankd.core.ledger.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.past_accounts import PastAccounts, filed_accounts
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -94,6 +95,12 @@ class Ledger:
     )
     _marks: Marks = attrs.field(
         init=False, default=attrs.Factory(lambda own: Marks(own._accounts, own._transfers), takes_self=True)
+    )
+    _past_accounts: PastAccounts = attrs.field(
+        init=False,
+        default=attrs.Factory(
+            lambda own: PastAccounts(own._accounts, own._transfers, own._history.by_account), takes_self=True
+        ),
     )
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
 
@@ -225,7 +232,9 @@ class Ledger:
         """Do a part of the work that `read` would do first. Return whether nothing is left of it. So a caller can do other things in between."""
         if isinstance(query, (ListTransfers, ListChanges)):
             return self._history.prepare(query)
-        return not isinstance(query, ListAccounts) or self._accounts.prepare_page()
+        if isinstance(query, ListAccounts):
+            return self._past_accounts.prepare(query) if query.at_index else self._accounts.prepare_page()
+        return True
 
     def read(self, query: Query) -> Answer | Wanted:
         """Answer from the current state, or return what is needed from history files: `supply` the rows and read again, or call `filed_page`."""
@@ -242,7 +251,9 @@ class Ledger:
             case GetAccount(account):
                 record = self._accounts.find(account)
                 return NotFound() if record is None else AccountFound(record)
-            case ListAccounts(after, limit, system):
+            case ListAccounts(after, limit, system, at_index):
+                if at_index:
+                    return self._past_accounts.page(query)
                 return AccountsPage(*self._accounts.page(after, limit, system=system))
             case ListTransfers() | ListChanges():
                 return self._read_page(query)
@@ -264,8 +275,10 @@ class Ledger:
         """A mark that fits every position up to the applied index."""
         return mark_at(self._marks.bank, self.last_time_ns)
 
-    def filed_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage | ChangesPage:
+    def filed_page(self, wanted: PageWanted | BalancesWanted, read: PageRead) -> Answer:
         """Return the page that the driver has read from history files."""
+        if isinstance(wanted, BalancesWanted):
+            return filed_accounts(wanted, read)
         if wanted.after is not None:
             changes = self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
             return attrs.evolve(changes, mark=self._mark)

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.queries import ChangePosition, ListTransfers
+from bankd.core.ledger.queries import AccountsPage, ChangePosition, ListTransfers
 from bankd.types import LogIndex
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
@@ -123,6 +123,17 @@ class PageWanted:
 
 
 @attrs.frozen
+class BalancesWanted:
+    """A page of accounts as of a log index. The answer is a `PageRead` without transfers, with a balance for each account."""
+
+    page: AccountsPage  # with what the accounts held before row `end`
+    numbers: tuple[int, ...]  # of these accounts
+    at_index: int
+    end: int
+    begin: int = 0  # rows from this one on may have been recorded since
+
+
+@attrs.frozen
 class PageRead:
     """The rows of a page in its order, and the account's balance after each (empty if the query names no account)."""
 
@@ -137,4 +148,4 @@ class PageRead:
     behind: tuple[LogIndex, int] | None = None
 
 
-Wanted = RowsWanted | PageWanted
+Wanted = RowsWanted | PageWanted | BalancesWanted

@@ -37,6 +37,11 @@ class History:
         default=attrs.Factory(lambda own: AccountIndex(own._accounts, own._transfers), takes_self=True)
     )
 
+    @property
+    def by_account(self) -> AccountIndex:
+        """The index by account, which lists of past accounts use, too."""
+        return self._index
+
     def prepare(self, query: ListTransfers | ListChanges) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
         number = None if query.account is None else self._accounts.numbers.get(query.account)

@@ -31,6 +31,7 @@ class ListAccounts:
     after: str = ""
     limit: int = 100
     system: bool = False
+    at_index: int = 0  # as they were right after this log index; 0: as they are
 
 
 @attrs.frozen
@@ -106,6 +107,7 @@ class AccountFound:
 class AccountsPage:
     records: tuple[AccountRecord, ...]
     more: bool
+    next_after: str = ""  # with `at_index`, if there are more: the `after` of the next page. This one may be empty
 
 
 @attrs.frozen

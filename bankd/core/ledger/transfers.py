@@ -18,6 +18,7 @@ Limits: a column can name 2**32 accounts.
 """
 
 from array import array
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Final
@@ -143,11 +144,11 @@ class Transfers:
         """Return what the rows before `first_row` added to the balance of an account."""
         return self.changes[number] if number < len(self.changes) else 0
 
-    def undo(self, gains: list[int]) -> None:
-        """Subtract what the rows in memory have added to the balance of each account, by number."""
-        for source, target, amount, status in zip(
-            self._sources, self._targets, self._amounts, self._statuses, strict=True
-        ):
+    def undo(self, gains: list[int] | defaultdict[int, int], begin: int = 0) -> None:
+        """Subtract what the rows in memory, from row `begin` on, have added to the balance of each account, by number."""
+        columns, skipped = (self._sources, self._targets, self._amounts, self._statuses), begin - self.index.base
+        rows = zip(*[column[skipped:] if skipped > 0 else column for column in columns], strict=True)
+        for source, target, amount, status in rows:
             if status == _OK:
                 gains[source] += amount
                 gains[target] -= amount

@@ -25,7 +25,7 @@ from typing import Final, assert_never
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import PageRead, PageWanted, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.filed import BalancesWanted, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -210,7 +210,7 @@ class Reads:
 
     def answer_filed(self, read: FiledRead, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead:
         """Answer a read for which the driver has read history files."""
-        if isinstance(read.wanted, PageWanted):
+        if not isinstance(read.wanted, RowsWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
         assert isinstance(read.result, RowsRead), f"{read.result} has no rows"
@@ -225,7 +225,7 @@ class Reads:
         if isinstance(call.mode, Bounded) and not self.is_within(call.mode.max_age_ms, now_ns):
             return refusals.too_old(age_ms, call.mode.max_age_ms)
         answer = ledger.read(call.query)
-        if isinstance(answer, (RowsWanted, PageWanted)):
+        if isinstance(answer, (RowsWanted, PageWanted, BalancesWanted)):
             return FiledRead(call, answer, ledger.applied_index, age_ms)
         return ReadDone(answer, ledger.applied_index, age_ms)
 

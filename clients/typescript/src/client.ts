@@ -111,29 +111,43 @@ export class BankClient {
     return { ...toAccount(found), index, ageMs: Number(ageMs) };
   }
 
-  /** Accounts in the order of their ids. `timeoutMs` is for each page of 1000. */
+  /**
+   * Accounts in the order of their ids, as they were when the first page was read. `timeoutMs` is for each page of 1000. A node of an older
+   * version cannot look back: if the bank changes meanwhile, the list goes on with newer balances, and the process emits a warning.
+   */
   async *listAccounts(conditions: AccountConditions = {}): AsyncGenerator<Account, void, void> {
     check.withFields('conditions', conditions, ACCOUNTS_FIELDS);
-    let { after = '' } = conditions;
-    let page: AccountsPage;
-    do {
-      page = await this.getAccountsPage({ ...conditions, after, limit: PAGE_SIZE });
+    let page = await this.getAccountsPage({ ...conditions, limit: PAGE_SIZE });
+    const atIndex = page.index;
+    let isOneMoment = true;
+    yield* page.accounts;
+    while (page.more) {
+      page = await this.getAccountsPage({ ...conditions, after: page.nextAfter, atIndex, limit: PAGE_SIZE });
+      if (isOneMoment && page.index !== atIndex) {
+        isOneMoment = false;
+        process.emitWarning('the listed balances are not of one moment: the node runs an older program', { code: 'BANK_MIXED_MOMENTS' });
+      }
       yield* page.accounts;
-      after = page.accounts.at(-1)?.account ?? after;
-    } while (page.more);
+    }
   }
 
-  /** One page of `listAccounts`: `limit` accounts at most, 100 without it. For the next page, pass the last account's id as `after`. */
-  async getAccountsPage(conditions: AccountConditions & { limit?: number | undefined } = {}): Promise<AccountsPage> {
-    const { after = '', system = false, limit = 100, read, ...limits } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
+  /**
+   * One page of `listAccounts`: `limit` accounts at most, 100 without it. For the next page, pass `nextAfter` as `after`, and the `index` of the
+   * first page as `atIndex`. A node of an older version ignores `atIndex`, and answers with another `index`.
+   */
+  async getAccountsPage(conditions: AccountConditions & { limit?: number | undefined; atIndex?: bigint | undefined } = {}): Promise<AccountsPage> {
+    const { after = '', system = false, limit = 100, atIndex = 0n, read, ...limits } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
     const request = create(ListAccountsRequestSchema, {
       after: check.text('after', after),
       system: check.flag('system', system),
       limit: check.limit(limit),
+      atIndex: check.logIndex('atIndex', atIndex),
       read: check.readOptions(read),
     });
-    const { accounts, more, index, ageMs } = await this.#caller.call(LedgerService.method.listAccounts, request, limits);
-    return { accounts: accounts.map(toAccount), more, index, ageMs: Number(ageMs) };
+    const page = await this.#caller.call(LedgerService.method.listAccounts, request, limits);
+    const accounts = page.accounts.map(toAccount);
+    const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
+    return { accounts, more: page.more, nextAfter, index: page.index, ageMs: Number(page.ageMs) };
   }
 
   /**

@@ -55,7 +55,7 @@ export const TRANSFERS_FIELDS: check.Fields<TransferConditions> = {
   ...READ_FIELDS, account: false, since: true, until: true, untilIndex: true, statuses: true, text: true, newestFirst: true,
 };
 export const CHANGES_FIELDS: check.Fields<ChangeConditions> = { ...READ_FIELDS, account: false, after: false };
-export const ACCOUNTS_PAGE_FIELDS = { ...ACCOUNTS_FIELDS, limit: true };
+export const ACCOUNTS_PAGE_FIELDS = { ...ACCOUNTS_FIELDS, limit: true, atIndex: true };
 export const TRANSFERS_PAGE_FIELDS = { ...TRANSFERS_FIELDS, limit: true, pageToken: false };
 export const CHANGES_PAGE_FIELDS = { ...CHANGES_FIELDS, limit: true, waitMs: true };
 

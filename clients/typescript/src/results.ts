@@ -87,8 +87,10 @@ export interface Balance extends AsOf {
 
 export interface AccountsPage extends AsOf {
   readonly accounts: readonly Account[];
-  /** Whether others follow the last one. */
+  /** Whether others follow. With `atIndex` the page may be empty nevertheless. */
   readonly more: boolean;
+  /** For the `after` of the next page; empty after the last one. */
+  readonly nextAfter: string;
 }
 
 export interface TransfersPage extends AsOf {

@@ -231,6 +231,27 @@ test('a transfer that is aborted while the client connects is not sent', async (
   assert.equal(gateway.arrived.size, 0);
 });
 
+for (const [looksBack, balances, warnings] of [[true, [1n, 1n, 1n], 0], [false, [1n, 2n, 3n], 1]] as const) {
+  test(`a list of accounts ${looksBack ? 'is' : 'says that it is not'} of one moment`, async (context) => {
+    const warn = context.mock.method(process, 'emitWarning', () => {});
+    gateway.looksBack = looksBack;
+    const listed = [];
+    for await (const { balance } of bank.listAccounts()) listed.push(balance);
+    assert.deepEqual([listed, warn.mock.callCount()], [balances, warnings]);
+  });
+}
+
+test('a recorded transfer says whether it moved money, and why not', async () => {
+  const seen = [];
+  for (gateway.outcome of [1, 2]) {
+    const transfer = (await bank.getChangesPage({ after: '3' })).changes[0]?.transfer;
+    seen.push([transfer?.ok, transfer?.error?.reason]);
+  }
+  assert.deepEqual(seen, [[true, undefined], [false, 'INSUFFICIENT_FUNDS']]);
+  const results = await bank.transferMany(['paid', 'poor', 'conflict'].map((txId) => ({ ...BILL, txId })));
+  assert.deepEqual(results.map(({ ok }) => ok), [true, false, false]);
+});
+
 test('a watch goes on where it was when no gateway could answer', async () => {
   const seen: string[] = [];
   for await (const { position, transfer } of bank.watch({ after: '3' })) {

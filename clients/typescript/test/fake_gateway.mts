@@ -6,6 +6,8 @@ import { Metadata, Server, ServerCredentials, status, type sendUnaryData, type S
 import { TransferRequestSchema, TransferResponseSchema, TransferStatus } from '../dist/pb/bankd/pb/bank_pb.js';
 import {
   ChangeSchema,
+  ListAccountsRequestSchema,
+  ListAccountsResponseSchema,
   ListChangesRequestSchema,
   ListChangesResponseSchema,
   SubmitTransfersRequestSchema,
@@ -30,6 +32,7 @@ export class FakeGateway {
   readonly script: Step[] = [];
   outcome: number = TransferStatus.COMMITTED_OK;
   available = 5n;
+  looksBack = true;
   /** That it adds to positions if it is asked to; empty: it is of an older version. */
   suffix = '';
   readonly suffixesSent: string[] = [];
@@ -47,6 +50,7 @@ export class FakeGateway {
       gateway.#serve(`/bank.v1.${method}`, () => Buffer.alloc(0));
     }
     gateway.#serve('/bank.v1.LedgerService/ListChanges', (body) => gateway.#listChanges(body));
+    gateway.#serve('/bank.v1.LedgerService/ListAccounts', (body) => gateway.#listAccounts(body));
     gateway.#serveHealth();
     const bound = await new Promise<number>((resolve, reject) =>
       gateway.#server.bindAsync(`127.0.0.1:${port}`, ServerCredentials.createInsecure(), (error, found) => (error ? reject(error) : resolve(found))),
@@ -97,13 +101,21 @@ export class FakeGateway {
     return toBinary(SubmitTransfersResponseSchema, create(SubmitTransfersResponseSchema, { index: 8n, outcomes, details }));
   }
 
+  /** Three pages of one account. The log grows with each call, and every balance is the log index. */
+  #listAccounts(body: Buffer): Uint8Array {
+    const { after, atIndex } = fromBinary(ListAccountsRequestSchema, body);
+    const index = (this.looksBack && atIndex) || BigInt(this.calls);
+    const page = { accounts: [{ account: { id: `${after}a` }, balance: index }], more: after.length < 2, index };
+    return toBinary(ListAccountsResponseSchema, create(ListAccountsResponseSchema, page));
+  }
+
   /** One change for each call, without end. */
   #listChanges(body: Buffer): Uint8Array {
     const { after, afterSuffix, withSuffix } = fromBinary(ListChangesRequestSchema, body);
     this.suffixesSent.push(afterSuffix);
     const index = BigInt(after) + 1n;
     const position = withSuffix && this.suffix ? `${index}-${this.suffix}` : String(index);
-    const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${index}`, status: 1 }) };
+    const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${index}`, status: this.outcome }) };
     const page = { changes: [create(ChangeSchema, { position, what })], position, index };
     return toBinary(ListChangesResponseSchema, create(ListChangesResponseSchema, page));
   }

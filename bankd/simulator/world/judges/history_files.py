@@ -11,6 +11,7 @@ from typing import Final
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
+    BalancesWanted,
     FiledTransfer,
     HistoryFile,
     PageRead,
@@ -88,6 +89,7 @@ class HistoryFiles:
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
             return ledger.filed_page(answer, page)
+        assert not isinstance(answer, BalancesWanted), "no judge asks for past accounts"
         return answer
 
 
