@@ -12,7 +12,7 @@ import attrs
 
 from bankctl import contexts
 from bankctl.contexts import Target
-from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, failure_of_ending, usage
+from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, usage
 from bankctl.output import Host, Printer, Record
 from bankctl.parser import TOKEN_VARIABLE, Options
 from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
@@ -260,15 +260,3 @@ class Stopwatch:
 
     def __str__(self) -> str:
         return f"{(time.perf_counter_ns() - self._started_ns) / 1_000_000:.1f} ms"
-
-
-@contextmanager
-def writing(what: str, *, ask: str, metadata: Mapping[str, str]) -> Iterator[None]:
-    """Do what `CommandContext.writing` does, for a caller without a context."""
-    sent = Reached(f"{what} was sent, and its outcome is unknown", f"ask: {ask}", metadata)
-    try:
-        yield
-    except KeyboardInterrupt as error:
-        raise CommandFailed(failure_of_ending(error, sent)) from None
-    except OutcomeUnknown as error:
-        raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.go_on)) from None

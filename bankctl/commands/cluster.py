@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from bankctl.columns import BYTES, INT, LABELS, MICROS, MILLIS, MONEY, TEXT, YES_NO, Column, Row
-from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch, writing
+from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure
 from bankctl.output import Listing, Record
 from bankctl.security_checks import security_checks
@@ -337,10 +337,10 @@ def check_line(row: Row) -> str:
 def transfer_leader(context: CommandContext, *, node: str | None) -> Exit:
     admin = context.bank.cluster
     stopwatch = Stopwatch()
-    with writing("transferring leadership", ask="bankctl cluster status", metadata={"target": node or ""}):
+    with context.writing("transferring leadership", ask="bankctl cluster status", metadata={"target": node or ""}):
         moved = admin.transfer_leader(node, timeout_s=context.left_s())
     text = f"{moved.leader_id} leads in term {moved.term}   {stopwatch}"
-    context.printer.record(Record(LEADER, {"leader": moved.leader_id, "term": moved.term}, text))
+    context.conclude(Record(LEADER, {"leader": moved.leader_id, "term": moved.term}, text))
     return Exit.OK
 
 
@@ -348,8 +348,11 @@ def upgrade(context: CommandContext) -> Exit:
     """Raise the cluster version. Repeated, it prints the version that the cluster has."""
     admin = context.bank.cluster
     stopwatch = Stopwatch()
-    raised = admin.upgrade(timeout_s=context.left_s())
+    with context.writing(
+        "the upgrade", ask="bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
+    ):
+        raised = admin.upgrade(timeout_s=context.left_s())
     text = f"the cluster has version {raised.version}   index {raised.index}   {stopwatch}"
     row: Row = {"cluster_version": raised.version, "index": raised.index}
-    context.printer.record(Record(UPGRADE, row, text))
+    context.conclude(Record(UPGRADE, row, text))
     return Exit.OK

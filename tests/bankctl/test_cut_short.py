@@ -88,6 +88,8 @@ def test_whatever_ends_the_printing_the_error_says_what_was_written(write_to, st
         ("reverse t", "the command is complete: acct2 -> acct1  1.00   committed"),
         ("export {}/all.csv", "all.csv  3 changes added"),
         ("context add here", "the command is complete: context here is saved"),
+        ("cluster upgrade", "the command is complete: the cluster has version"),
+        ("cluster transfer-leader n1", "the command is complete: n1 leads"),
         ("snapshot trigger", "the command is complete: n1  index"),
         ("snapshot save {}/bank.snap", "bank.snap  index"),
         ("bench run --accounts 2 --duration 10ms", "the run was cut short, and its accounts bench-"),
