@@ -4,10 +4,12 @@
 running until Ctrl-C. `expected_balances` holds the balances that the cluster must have.
 """
 
+import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar, Final
 
+from bankd.commandline.parser import UsageError
 from bankd.commandline.terminal import end_signals_interrupt, ignore_end_signals
 from bankd.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.demo.play import play, program
@@ -17,6 +19,7 @@ from bankd.temporary import temporary_folder
 
 # Small segments start fast and keep the temporary directory small. A short timeout ends the demo fast.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}
+TOUR_NODES_MIN: Final = 3
 
 
 class DemoFailed(NodeError):
@@ -33,8 +36,13 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
     temporary directory. Ctrl-C, SIGTERM and SIGHUP end every process in order.
 
     Raises:
-      DemoFailed: the one error of the demo.
+      UsageError: there can be no such demo. Nothing was started.
+      DemoFailed: a process or the tour failed.
     """
+    if tour and nodes < TOUR_NODES_MIN:
+        raise UsageError(f"--tour kills the leader, which only {TOUR_NODES_MIN} or more nodes survive (raise --nodes)")
+    if keep is not None and (kept := _kept_nodes(Path(keep))) not in (0, nodes):
+        raise UsageError(f"{keep} holds a cluster of another size (add --nodes {kept}, or name another folder)")
     try:
         with end_signals_interrupt(), ExitStack() as stack:
             directory = Path(keep or stack.enter_context(temporary_folder("demo"))).resolve()
@@ -52,3 +60,13 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
     if tour:
         print(f"Everything is stopped. To move money by hand in such a cluster, type: {program('bankd')} demo")
     return Exit.OK
+
+
+def _kept_nodes(directory: Path) -> int:
+    """Return how many nodes an earlier demo has begun with in this folder, or 0 if that is not known."""
+    try:
+        if (directory / "n1" / "META").exists():
+            return len(tomllib.loads((directory / "n1.toml").read_text(encoding="utf-8"))["cluster"]["bootstrap"])
+    except (OSError, ValueError, KeyError):
+        pass  # The start reports a folder that cannot be used, and writes the configuration again.
+    return 0

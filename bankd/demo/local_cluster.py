@@ -8,6 +8,7 @@ Limits: a port is free when it is chosen. Another program that wants exactly thi
 """
 
 import errno
+import json
 import os
 import signal
 import socket
@@ -252,8 +253,9 @@ class LocalCluster:
     def _node(self, node_id: NodeId, members: str) -> Process:
         http = f'\nhttp = "{self.http_addresses[node_id]}"' if node_id in self.http_addresses else ""
         grpc = f'\ngrpc = "{self.grpc_addresses[node_id]}"' if node_id in self.grpc_addresses else ""
+        data_dir = json.dumps(str(self.directory / str(node_id)), ensure_ascii=False)  # TOML has the same escapes.
         sections = {
-            "node": f'id = "{node_id}"\ndata_dir = "{self.directory / str(node_id)}"',
+            "node": f'id = "{node_id}"\ndata_dir = {data_dir}',
             "cluster": f'name = "{self.name}"\n{members}',
             "listen": f'address = "{self.addresses[node_id]}"{http}{grpc}',
         }

@@ -14,6 +14,7 @@ import pytest
 
 from bankd import cli
 from bankd.commandline.output import Stdout
+from bankd.demo.local_cluster import LocalCluster
 from bankd.snapshot.backup_folder import BackupFolder
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
@@ -166,6 +167,17 @@ def test_deleted_working_directory_is_named(folder, capsys, command):
     os.rmdir("../out")
     assert cli.main(words) in (2, 8)
     assert "the working directory was deleted" in capsys.readouterr().err
+
+
+def test_demo_that_cannot_work_says_why_before_it_starts_a_node(folder, capsys):
+    kept = Path('a "quoted" name')
+    LocalCluster(kept, nodes=2)
+    (kept / "n1").mkdir()
+    (kept / "n1" / "META").touch()
+    assert cli.main(["demo", "--keep", str(kept)]) == cli.main(["demo", "--tour", "--nodes", "2"]) == 2
+    other_size, too_few = capsys.readouterr().err.splitlines()
+    assert "add --nodes 2" in other_size
+    assert "only 3 or more nodes survive" in too_few
 
 
 def test_renewal_that_cannot_write_the_certificate_keeps_the_key_that_fits_the_old_one(folder, capsys):
