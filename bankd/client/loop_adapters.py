@@ -57,10 +57,10 @@ class Transport:
 
     def has_unread(self) -> bool:
         """Whether bytes, or the end, have come that the reader has not taken yet."""
-        if self._poller is None:
-            return False
-        # asyncio closes a socket that broke, and select(2) refuses a closed one.
-        return self._socket.fileno() < 0 or self._poller.wait(0.0)
+        try:
+            return self._poller is not None and self._poller.wait(0.0)
+        except OSError:  # asyncio closes a socket that broke, and select(2) refuses a closed one.
+            return True
 
     async def receive(self, take: Take) -> Never:
         """Call `take` with all that comes. Raises anyio.EndOfStream at the end, OSError or anyio's errors when the connection broke."""

@@ -11,7 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from bankd import os_files
+from bankd.address import split_address
 from bankd.client import SyncBankClient
+from bankd.client.environment import connect_tcp
+from bankd.client.loop_adapters import Transport
 from bankd.client.sync_driver import in_threads
 from bankd.node.descriptors import raise_open_files_max
 from bankd.selector import READ, WRITE, PortableSelector
@@ -41,6 +44,15 @@ def test_client_works_if_poll_is_removed_after_its_import(monkeypatch):
         monkeypatch.delattr(select, "poll")
         with SyncBankClient(server.address) as client:
             assert client.get_account("a").balance == 1000
+
+
+async def test_connection_that_was_closed_under_the_client_counts_as_ended_without_poll(monkeypatch):
+    with FakeServer() as server:
+        stream = await connect_tcp(*split_address(server.address))
+        monkeypatch.delattr(select, "poll")
+        transport = Transport(stream)
+        await stream.aclose()
+        assert transport.has_unread()
 
 
 def test_socket_that_kqueue_reports_twice_is_reported_once_with_both_events(monkeypatch):
