@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from bankd.errors import BankError, Code, Refusal, Unavailable
+from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
 from bankd.status import ClockStatus, ClockVerdict, MemberStatus, NodeStatus
 from bankd.units import byte_size, format_money, rough_duration
 
@@ -116,11 +116,12 @@ class ClusterView:
 def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> ClusterView:
     """`not_asked`: what is said of members that are not among the answers.
 
-    Raises BankError: no node answered; it is the first one's error.
+    Raises BankError: no node told its status. It is the first refusal of the caller, or else the first error.
     """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     if not statuses:
-        raise next(error for _, error in answers if isinstance(error, BankError))
+        errors = [error for _, error in answers if isinstance(error, BankError)]
+        raise next((error for error in errors if isinstance(error, NotAllowed)), errors[0])
     latest_status = max(statuses, key=lambda status: (status.role == "leader", status.term, status.applied_index))
     members = {member.node_id: member for member in latest_status.members}
     ids = {member.address: member.node_id for member in latest_status.members}
@@ -239,6 +240,8 @@ def reached_elsewhere(node: NodeView) -> str:
 
 def why_unreachable(node: NodeView) -> str:
     """Why a node did not answer, as far as known."""
+    if isinstance(node.error, NotAllowed):
+        return f"refuses this caller: {node.error}"
     if node.reached_by_others:
         return f"cannot be reached from here, but other nodes reach it: {node.error}"
     heard_ms = node.member.last_heard_ms if node.member else 0

@@ -23,7 +23,7 @@ from bankd.cluster_view import (
     view_of,
     warning_of,
 )
-from bankd.errors import BankError, Code, Exit
+from bankd.errors import BankError, Code, Exit, NotAllowed
 from bankd.status import MeshMember, NodeStatus, SecurityStatus
 from bankd.types import ClusterId
 from bankd.units import format_money
@@ -292,20 +292,31 @@ def health(context: CommandContext, *, wait: bool) -> Exit:
 
 
 def diagnose(context: CommandContext) -> Diagnosis:
-    """Raises BankError: no node answers."""
+    """Raises BankError: no node answers, or nothing is wrong except that a node refuses the caller."""
     view = ask_nodes(context)
-    return view, [*checks_of(view), *security_checks(view), check_quorum(context)]
+    checks = [*checks_of(view), *security_checks(view)]
+    refusals = {node.name: node.error for node in view.nodes if isinstance(node.error, NotAllowed)}
+    if refusals and all(check.good or check.name in refusals for check in checks):
+        raise next(iter(refusals.values()))
+    return view, [*checks, check_quorum(context)]
 
 
 def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
     """Check again until the cluster is healthy or the time is up, and return the last result.
 
-    Raises BankError: no node answered until the end.
+    Raises BankError: as `diagnose`, until the end.
     """
     told: list[str] = []
     while True:
         try:
             found = diagnose(context)
+        except NotAllowed as error:  # The nodes may not have read a new file of callers yet.
+            if not context.has_time(NODE_S_MAX):  # With less time a try may fail for that reason, and hide this one.
+                raise
+            if told != [error.reason]:
+                context.stop_explaining()
+                context.printer.note(f"waiting until this caller is accepted: {error}")
+                told = [error.reason]
         except BankError:
             if not context.has_time(2 * PAUSE_S):
                 raise

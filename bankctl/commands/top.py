@@ -19,7 +19,7 @@ from bankctl.commands.cluster import CLUSTER, NODES, ask_nodes, node_row, summar
 from bankctl.output import Format, Listing, Printer, Record
 from bankctl.screen import Screen
 from bankd.commandline.terminal import end_signals_interrupt, ignore_end_signals
-from bankd.errors import BankError, Exit
+from bankd.errors import BankError, Exit, NotAllowed
 
 READ_S_MAX: Final = 1.0  # a leader answers much faster
 LINES_MAX: Final = 1000  # off a terminal, where no window limits them
@@ -42,7 +42,7 @@ Pause = Callable[[], bool]  # waits until the next sample is due; False: the use
 
 
 def top(context: CommandContext, *, interval: float, count: int | None) -> Exit:
-    """Raises BankError: no node answers at the start. Later, this is shown."""
+    """Raises BankError: no node answers at the start (later, this is shown), or the nodes refuse the caller."""
     printer = context.printer
 
     def pause() -> bool:
@@ -77,6 +77,8 @@ def watch(context: CommandContext, history: History, count: int | None, pause: P
 def ask_again(context: CommandContext, history: History) -> Changes:
     try:
         return history.add(take_sample(context))
+    except NotAllowed:
+        raise  # The caller was revoked. The picture would say that no node answers.
     except BankError as error:
         return history.add_failure(time.time_ns(), str(error))
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+from bankctl.commands import cluster as commands
+from bankctl.commands import top
 from bankd.auth.roles import PERMISSION_DENIED
 from bankd.errors import Exit
 from tests.bankctl.harness import ask
@@ -24,7 +26,7 @@ def test_audit_without_the_right_gives_no_verdict(cluster):
     assert_refused(ask(cluster, "audit"), "PERMISSION_DENIED")
 
 
-@pytest.mark.parametrize("command", ["audit"])
+@pytest.mark.parametrize("command", ["audit", "cluster health", "cluster health --wait --timeout 2s"])
 def test_one_node_that_does_not_know_the_caller_is_no_fault_of_the_cluster(cluster, command):
     cluster[2].valid_tokens = {b"bank_other"}
     ran = ask(cluster, command)
@@ -32,7 +34,7 @@ def test_one_node_that_does_not_know_the_caller_is_no_fault_of_the_cluster(clust
     assert cluster[2].address in ran.err
 
 
-@pytest.mark.parametrize("command", ["audit"])
+@pytest.mark.parametrize("command", ["audit", "cluster health"])
 def test_refusal_hides_no_fault_that_other_nodes_show(cluster, command):
     cluster[1].bank = FakeBank(addresses=cluster[0].bank.addresses)
     cluster[1].bank.open_account("acct1", 1251)
@@ -45,3 +47,38 @@ def test_backup_asks_no_node_again_that_has_refused_the_caller(cluster, tmp_path
     ran = ask(cluster, f"snapshot save {tmp_path}/backup.snap")
     assert_refused(ran, "PERMISSION_DENIED")
     assert ran.err.count("starting again") == 2
+
+
+@pytest.mark.parametrize("command", ["audit", "cluster health", "cluster status", "cluster top --count 1"])
+def test_wrong_token_is_named_also_while_the_first_node_is_down(cluster, command):
+    for server in cluster:
+        server.valid_tokens = {b"bank_other"}
+    cluster[0].stop()
+    endpoints = ",".join(server.address for server in cluster)
+    assert_refused(ask(cluster, command, f"--endpoints {endpoints}"), "UNAUTHENTICATED")
+
+
+def test_status_says_which_node_refuses_the_caller(cluster):
+    cluster[2].valid_tokens = {b"bank_other"}
+    ran = ask(cluster, "cluster status")
+    assert (ran.exit, ran.err.startswith("n3 refuses this caller: ")) == (Exit.OK, True)
+
+
+def test_health_waits_until_a_node_has_learned_of_the_caller(cluster, monkeypatch):
+    cluster[2].valid_tokens = {b"bank_other"}
+    monkeypatch.setattr(commands, "sleep", lambda seconds: setattr(cluster[2], "valid_tokens", None))
+    ran = ask(cluster, "cluster health --wait")
+    assert (ran.exit, ran.err.startswith("waiting until this caller is accepted: ")) == (Exit.OK, True)
+
+
+def test_top_ends_when_its_caller_is_revoked(cluster, monkeypatch):
+    def revoke_after(context):
+        sample = take_sample(context)
+        for server in cluster:
+            server.valid_tokens = {b"bank_other"}
+        return sample
+
+    take_sample = top.take_sample
+    monkeypatch.setattr(top, "take_sample", revoke_after)
+    ran = ask(cluster, "cluster top --count 2 --interval 100ms")
+    assert (ran.exit, ran.err.startswith("error: UNAUTHENTICATED: ")) == (Exit.NOT_ALLOWED, True)
