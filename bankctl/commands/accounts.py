@@ -1,7 +1,6 @@
 """`account create`, `account show`, `account list`, `balance`."""
 
 from collections.abc import Iterator
-from time import time_ns
 from typing import TYPE_CHECKING, Final
 
 from bankctl.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
@@ -121,7 +120,7 @@ def balance(
         index = f"before {to_the_millisecond(before_ns)}, read at {index}"
     text = f"{account}  {format_money(found.balance)}   {index}  {how}  {stopwatch}"
     context.printer.record(Record(BALANCE, row, text))
-    if before_ns is not None and before_ns > time_ns():
+    if before_ns is not None and found.provisional:
         context.printer.warn(
             f"{to_the_millisecond(before_ns)} is in the future: this is the balance now, and it may change"
         )

@@ -9,7 +9,10 @@ from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from math import inf
+from time import time_ns
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypedDict, TypeVar, Unpack, cast
+
+import attrs
 
 from bankd.client import calls
 from bankd.client.arguments import moment, read_mode, seconds, whole
@@ -209,6 +212,8 @@ class BankOperations(Client, Protocol):
     ) -> Balance:
         """What an account held right before a time, or right after a log index. Linearizable and slow as `list_transfers`.
 
+        If the time has not come yet by this machine's clock, the result is the balance now, and is `provisional`.
+
         Raises:
           AccountNotFound: there was no such account yet.
           BankError: the log has not reached `index` (reason "NOT_APPLIED").
@@ -218,11 +223,13 @@ class BankOperations(Client, Protocol):
         if index is not None and index < 1:
             raise ValueError(f"index must be 1 or more, not {index}")
         until_ns = None if time is None else moment("time", time)
+        is_future = until_ns is not None and until_ns > time_ns()
         conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
         if read is not None:
             conditions["read"] = read
         page = await BankOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
-        return calls.past_balance(account, page, index, read_mode(read, None, LINEARIZABLE))
+        found = calls.past_balance(account, page, index, read_mode(read, None, LINEARIZABLE))
+        return attrs.evolve(found, provisional=is_future)
 
     async def list_changes(
         self,

@@ -91,13 +91,17 @@ class Account(_Result):
 
 @attrs.frozen(getstate_setstate=False)
 class Balance(_Result):
-    """A balance as of `index`; `age_ms` says how old that may be, for the read modes `Bounded` and `Stale`."""
+    """A balance as of `index`; `age_ms` says how old that may be, for the read modes `Bounded` and `Stale`.
+
+    `provisional` says that `get_balance_at` was asked for a time in the future: this is the balance now, and it may change.
+    """
 
     account: str
     balance: int
     index: int
     age_ms: int
     read: ReadMode
+    provisional: bool = False
 
     def to_dict(self) -> Json:
         """For JSON; see the module. `age_ms` only where the read mode allows an old answer."""
@@ -108,6 +112,7 @@ class Balance(_Result):
                 "index": str(self.index),
                 "read": read_name(self.read),
                 "age_ms": None if isinstance(self.read, Linearizable | AtLeast) else str(self.age_ms),
+                "provisional": self.provisional or None,
             }
         )
 

@@ -178,6 +178,15 @@ async def test_balance_is_known_at_every_time_and_log_index(client, server):
         await client.get_balance_at("a", index=9)
 
 
+@every_client
+async def test_balance_in_the_future_is_provisional(client, server):
+    server.reads = CLUSTER_VERSION_NEWEST
+    paid = await client.transfer("a", "b", 10)
+    past, future = [await client.get_balance_at("a", time=time_ns) for time_ns in (paid.time_ns + 1, 2**63)]
+    assert (past.balance, past.provisional, "provisional" in past.to_dict()) == (990, False, False)
+    assert (future.balance, future.provisional, future.to_dict()["provisional"]) == (990, True, True)
+
+
 async def test_every_transfer_is_found_whatever_a_page_holds(server):
     server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as blocking:
