@@ -4,11 +4,12 @@ from enum import StrEnum, unique
 
 import attrs
 
+from bankd.json_result import JsonResult
 from bankd.types import ClusterId, Incarnation, LogIndex, NodeId, Term
 
 
 @attrs.frozen
-class MemberStatus:
+class MemberStatus(JsonResult):
     """A member as one node sees it. `match_index` is 0 unless that node leads."""
 
     node_id: NodeId
@@ -26,7 +27,7 @@ class MemberStatus:
 
 
 @attrs.frozen
-class MeshMember:
+class MeshMember(JsonResult):
     """A node as another one knows it by gossip."""
 
     node_id: NodeId
@@ -45,7 +46,7 @@ class MeshMember:
 
 
 @attrs.frozen
-class MeshStatus:
+class MeshStatus(JsonResult):
     """All that one node knows by gossip, itself included, and the members of which it knows nothing; sorted by id."""
 
     node_id: NodeId  # who says so
@@ -63,7 +64,7 @@ class AuthMode(StrEnum):
 
 
 @attrs.frozen
-class SecurityStatus:
+class SecurityStatus(JsonResult):
     """What one node accepts, and which of its connections are not encrypted."""
 
     tls_mode: str  # off, accept, dial, require
@@ -74,7 +75,7 @@ class SecurityStatus:
 
 
 @attrs.frozen
-class Shortage:
+class Shortage(JsonResult):
     """What a node is running out of."""
 
     resource: str  # disk, memory, connections, history
@@ -93,7 +94,7 @@ class ClockVerdict(StrEnum):
 
 
 @attrs.frozen
-class ClockStatus:
+class ClockStatus(JsonResult):
     """What a node has found out about its wall clock, and about the time of the log."""
 
     verdict: str  # a ClockVerdict, or one of a later version
@@ -102,7 +103,7 @@ class ClockStatus:
 
 
 @attrs.frozen
-class NodeStatus:
+class NodeStatus(JsonResult):
     cluster: str
     cluster_id: ClusterId
     node_id: NodeId
@@ -146,7 +147,7 @@ class NodeStatus:
 
 
 @attrs.frozen
-class DigestReport:
+class DigestReport(JsonResult):
     """The state digest right after `index`, and the sum of all balances when answered."""
 
     index: LogIndex
@@ -155,13 +156,13 @@ class DigestReport:
 
 
 @attrs.frozen
-class LeadershipMoved:
+class LeadershipMoved(JsonResult):
     leader_id: NodeId
     term: Term
 
 
 @attrs.frozen
-class Newcomer:
+class Newcomer(JsonResult):
     """A node that is to be a member. `address` and `identity` are ignored for one that is a member already."""
 
     node_id: NodeId
@@ -172,7 +173,7 @@ class Newcomer:
 
 
 @attrs.frozen
-class MembershipReport:
+class MembershipReport(JsonResult):
     """How far a change of the members has come: who votes, who learns, and which node it waits for. Until it `is_done` it has to be
     asked for again; of a change that was only tried: who would be members."""
 
@@ -189,7 +190,7 @@ class MembershipReport:
 
 
 @attrs.frozen
-class ClusterVersion:
+class ClusterVersion(JsonResult):
     """The cluster version, and the log index of the configuration that has it."""
 
     version: int
@@ -197,7 +198,7 @@ class ClusterVersion:
 
 
 @attrs.frozen
-class SnapshotTaken:
+class SnapshotTaken(JsonResult):
     """A snapshot of one node's state after the entry at `index`, whose term was `term`; durable on that node.
 
     Equal `content_id`: equal bytes.
@@ -211,7 +212,7 @@ class SnapshotTaken:
 
 
 @attrs.frozen
-class SnapshotPart:
+class SnapshotPart(JsonResult):
     """Raw bytes of a snapshot's file from `offset` on, not verified; none only at its end."""
 
     index: LogIndex

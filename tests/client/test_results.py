@@ -23,6 +23,7 @@ from bankd.client import (
 )
 from bankd.client.results import new_transfer
 from bankd.errors import Code, InsufficientFunds, Refusal
+from bankd.status import DigestReport
 from bankd.types import LINEARIZABLE, LogIndex, TransferStatus
 
 TIME_NS = 1_700_000_000_000_000_001
@@ -109,6 +110,7 @@ RESULTS = [
     Balance("a", 5, 9, 12, Stale()),
     transfer(REFUSED),
     REFUSED,
+    DigestReport(LogIndex(9), b"\xff", 0),
     AccountsPage((account(),), True, 9, 0),
     TransfersPage((transfer(), transfer(REFUSED)), "", 9, 0),
     ChangesPage((Change("9_1", account()), Change("9", None, transfer(REFUSED))), "9", False, 9, 0),
@@ -123,6 +125,12 @@ def test_result_gives_its_json_in_both_ways_in_which_fastapi_asks(result):
     assert schema["serialization"]["function"](result) == result.to_dict()
     with pytest.raises(TypeError, match="not iterable"):
         list(result)
+
+
+def test_answers_about_the_cluster_have_numbers_as_text_and_bytes_in_hexadecimal(client):
+    assert DigestReport(LogIndex(9), b"\xff", 0).to_dict() == {"index": "9", "digest": "ff", "imbalance": "0"}
+    for result in (client.cluster.node_status(), client.cluster.members()):
+        assert json.loads(json.dumps(dict(result)))["members"][0]["node_id"] == "n1"
 
 
 PICKLES = {
