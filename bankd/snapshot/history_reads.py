@@ -291,7 +291,7 @@ def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[PageRead]:
     """An account held what it held before its next transfer. So only the files since the log index are read, in order."""
-    begin = max(wanted.begin, (yield from blocking(partial(files.first_row_behind, wanted.at_index))))
+    begin = yield from blocking(partial(files.first_row_behind, wanted.at_index))
     found = dict[int, int]()
     while begin < wanted.end:
         end = min((yield from blocking(partial(files.reader_of, begin))).end_row, wanted.end)

@@ -130,7 +130,6 @@ class BalancesWanted:
     numbers: tuple[int, ...]  # of these accounts
     at_index: int
     end: int
-    begin: int = 0  # rows from this one on may have been recorded since
 
 
 @attrs.frozen

@@ -15,7 +15,7 @@ from collections.abc import Collection, Sequence
 from hashlib import blake2b
 from typing import Final
 
-from bankd.core.ledger.filed import RowsWanted
+from bankd.core.ledger.filed import PageWanted, RowsWanted
 from bankd.core.raft.messages import HeartbeatRequest, HeartbeatResponse
 from bankd.core.replica.clocks import ClockMessage
 from bankd.core.replica.comparison import DigestNotice
@@ -102,11 +102,10 @@ class ReplicaTrace(Trace):
         if effects.snapshot_due is not None:
             self.note(now_ns, node, f"{node} begins snapshot {effects.snapshot_due.index}")
         for wanted in effects.wanted:
-            words = (
-                " ".join((*wanted.ids, *wanted.request_ids))
-                if isinstance(wanted, RowsWanted)
-                else f"from row {wanted.begin}"
-            )
+            if isinstance(wanted, RowsWanted):
+                words = " ".join((*wanted.ids, *wanted.request_ids))
+            else:
+                words = f"from row {wanted.begin}" if isinstance(wanted, PageWanted) else "past balances"
             self.note(now_ns, node, f"{node} reads history files: {words}")
         for event in effects.events:
             self.note(now_ns, node, show_event(node, event))
