@@ -52,7 +52,10 @@ def to_the_millisecond(time_ns: int) -> str:
 
 
 def how_old(age_ms: int) -> str:
-    return "of unknown age" if age_ms == AGE_UNKNOWN_MS else f"{age_ms} ms old"
+    """A node knows only when its state was last confirmed. It may well be the newest one still."""
+    if age_ms == AGE_UNKNOWN_MS:
+        return "of unknown age"
+    return f"at most {age_ms} ms old" if age_ms else "0 ms old"
 
 
 def milliseconds(microseconds: float) -> str:

@@ -21,6 +21,7 @@ import trio
 from trio_util import periodic
 
 from bankd.config import Config
+from bankd.core.replica.events import AgeWanted
 from bankd.node.acceptor import Acceptor
 from bankd.node.clock_watch import watch_clock
 from bankd.node.environment import Environment, WorkerThread
@@ -41,6 +42,7 @@ LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
 LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # consensus itself gives a transfer no longer
 
+AGE_REFRESH_S: Final = 1.0  # a stale read of a healthy node is at most so old; it costs a tenth of the heartbeats
 HISTORY_CHECK_S: Final = 60.0  # one history file; 10 million transfers have 38
 
 Listeners = list[trio.abc.Listener[Transport]]
@@ -72,6 +74,7 @@ async def run_tasks(
         for jobs in (*node.snapshot_manager.job_queues, node.refill_jobs, node.book.known_peers.jobs):
             core.start_soon(run_jobs, jobs, worker_thread.run)
         core.start_soon(_check_history, node)
+        core.start_soon(_refresh_age, node)
         core.start_soon(repair_history, node, worker_thread.run)
         async with trio.open_nursery() as links:
             links.start_soon(node.members.run)
@@ -97,6 +100,11 @@ async def _tick(node: Node, period_s: float) -> None:
     while True:
         node.counters.event_loop_delay.add(await ticks.wait_due())
         node.tick()
+
+
+async def _refresh_age(node: Node) -> None:
+    async for _ in periodic(AGE_REFRESH_S):
+        node.loop.post(AgeWanted())
 
 
 async def _check_history(node: Node) -> None:

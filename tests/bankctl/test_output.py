@@ -192,7 +192,7 @@ def test_one_thing_has_the_same_forms():
 
 
 def test_an_age_that_a_node_does_not_know_is_no_number():
-    assert [how_old(age_ms) for age_ms in (7, AGE_UNKNOWN_MS)] == ["7 ms old", "of unknown age"]
+    assert [how_old(age_ms) for age_ms in (7, AGE_UNKNOWN_MS)] == ["at most 7 ms old", "of unknown age"]
 
 
 @pytest.mark.parametrize("room", [20, 40, 60, 80, 120])

@@ -6,7 +6,9 @@ import pytest
 import trio
 
 from bankd.errors import Code, Refusal
+from bankd.node.tasks import AGE_REFRESH_S
 from bankd.storage.records import SECTOR_BYTES
+from bankd.types import Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.methods import Method
@@ -143,3 +145,23 @@ async def turn_all_away(world, name):
 
     world.network.power_back(name)
     await trio.serve_listeners(refuse, await world.network.listen(address_of(name), process=Process(name)))
+
+
+@in_world()
+async def test_age_of_a_stale_read_grows_only_on_a_node_that_has_lost_its_quorum(world):  # K12
+    async def stale_age_s(node_id):
+        frame = await (await world.dial(node_id)).call(
+            Method.GET_BALANCE, codec.encode_get_balance("@opening", Stale())
+        )
+        return codec.decode_get_balance(frame.body)[2] / 1000
+
+    await world.start()
+    leader = await world.wait_leader()
+    follower, other = world.followers()
+    await trio.sleep(5 * AGE_REFRESH_S)
+    for node_id in (leader, follower, other):
+        assert await stale_age_s(node_id) < 1.2 * AGE_REFRESH_S
+    await world.crash(other)
+    await world.crash(leader)
+    await trio.sleep(5 * AGE_REFRESH_S)
+    assert await stale_age_s(follower) >= 5 * AGE_REFRESH_S

@@ -41,6 +41,7 @@ from bankd.core.replica.clocks import ClockRequest, ClockResponse, Clocks
 from bankd.core.replica.comparison import Comparison, DigestNotice
 from bankd.core.replica.effects import NO_EFFECTS, Effects, ReplicaEvent, Reply, Result, redact_state
 from bankd.core.replica.events import (
+    AgeWanted,
     Call,
     Calls,
     ChangeCall,
@@ -226,6 +227,8 @@ class Replica:
                 self.raft.set_takes_commands(takes_commands, catches_up=catches_up)
             case RefillMarkerRemoved():
                 self.raft.finish_refill()
+            case AgeWanted():
+                self._reads.refresh_age(now_ns)
             case HistoryRead():
                 self._take_history(event)
             case _:

@@ -227,6 +227,11 @@ class HistoryRead:
 
 
 @frozen
+class AgeWanted:
+    """Find out how fresh the state is, so that a stale read need not report the time since the last read as its age."""
+
+
+@frozen
 class RefillMarkerRemoved:
     """The disk no longer records that this node lost entries, as `Refilled` asked."""
 
@@ -243,6 +248,7 @@ Event = (
     | PeerEnded
     | RoomForWrites
     | HistoryRead
+    | AgeWanted
     | RefillMarkerRemoved
     | SnapshotWorkDone
 )

@@ -5,7 +5,7 @@
 2. A confirmed round returns an index. When that index is applied, the state is at least as fresh as the moment when
    the round *started*, by this node's own clock. No other clock is used.
 3. The age for `bounded` and `stale` reads is measured from that moment. A bounded read joins a round if the state is
-   too old. A stale read never waits, but starts a round for later reads.
+   too old. A stale read never waits, but starts a round for later reads. So does the driver, from time to time.
 4. An `at_least` read and a digest wait only for their index.
 5. Reads that can be answered are handed out in the order in which they became answerable.
 6. If an answer needs transfers from history files, the read waits once more, until the driver has read them.
@@ -134,10 +134,15 @@ class Reads:
             self._wait_for(call.mode.index, [call])
         else:
             self.answerable.append(call)
-            # One such round is enough for a node that lags behind: later ones would have later indexes.
-            if isinstance(call.mode, Stale) and self.refresh is None:
-                self._refresh_wanted |= self.age_ms(now_ns) * NS_PER_MS > REFRESH_AFTER_NS
-                self._check_new_round()
+            if isinstance(call.mode, Stale):
+                self.refresh_age(now_ns)
+
+    def refresh_age(self, now_ns: int) -> None:
+        """Ask for a round without calls, unless the state is known to be fresh."""
+        # One such round is enough for a node that lags behind: later ones would have later indexes.
+        if self.refresh is None:
+            self._refresh_wanted |= self.age_ms(now_ns) * NS_PER_MS > REFRESH_AFTER_NS
+            self._check_new_round()
 
     def _check_new_round(self) -> None:
         self.needs_new_round = self._round is None and (bool(self._queued) or self._refresh_wanted)
