@@ -143,7 +143,7 @@ class CommandContext:
     def writing(self, what: str, *, ask: str, metadata: Mapping[str, str]) -> Iterator[None]:
         """Surround a write whose answer may never come. `ask` is the command that tells its outcome.
 
-        If the command is cut short from here on, the outcome is unknown: the failure has `metadata`, which names the id.
+        If the command is cut short from here on, the outcome is unknown. The failure then has `metadata`.
         """
         self.reached = sent = Reached(f"{what} was sent, and its outcome is unknown", f"ask: {ask}", metadata)
         try:
@@ -157,7 +157,7 @@ class CommandContext:
             raise
 
     def conclude(self, record: Record) -> None:
-        """Print the result of a command that has written all that it had to. If stdout fails, the error has the result."""
+        """Print the result of a command whose writes are complete. If stdout fails, the error has the result."""
         self.reached = Reached(f"the command is complete: {record.text}", "do not run it again")
         self.printer.record(record)
 

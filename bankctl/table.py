@@ -17,10 +17,10 @@ Shown = tuple[Row, list[str]]  # a row and its cells
 
 @attrs.frozen
 class Arrangement:
-    """Which columns stay in the table, by their places. The others stand below each row, as does a cell that was shortened."""
+    """The columns that stay in the table. The others stand below each row, as does a cell that was shortened."""
 
     columns: Sequence[Column]
-    widths: Mapping[int, int]  # of the columns that stay
+    widths: Mapping[int, int]  # of the columns that stay, by their places
     is_brief: bool = False  # cells are shortened where their kind has a brief form
 
     @property

@@ -22,7 +22,8 @@ one in front.
 The first builds of 0.2.0 read some cells in another way (`reading`). What they recorded counts, too:
 - Ids are computed from the former reading. So the same bytes have the same ids in both programs, and the ledger
   prevents a second payment without being asked.
-- A row that is read differently now is asked for under its former id. If it is on record, it goes out as it was recorded.
+- A row that is read differently now is asked for under its former id. If it is on record, it goes out as it was
+  recorded.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -223,7 +224,8 @@ def changed_names(payment: Payment) -> list[tuple[str, str, str]]:
 def ids_in_any_spelling(payments: Sequence[Payment], run: str | None, ledger: Ledger) -> list[str]:
     """Return an id for each payment. If the payments were sent before in another spelling, these are their ids.
 
-    The memo @ann may have an apostrophe in CSV, and has none in JSON. The former reading, from which ids come, keeps it.
+    The memo @ann may have an apostrophe in CSV, and has none in JSON. The former reading, from which ids come,
+    keeps it.
     """
     former = former_payments(payments)
     own_ids = ids_from_payments(former, run)

@@ -6,8 +6,8 @@ lines hold objects with the same keys and amounts in minor units, as programs wr
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same payments, or
 a fault. What has two meanings is a fault.
 
-Of a file that `bankctl export`, `watch` or `history` wrote, the transfers that moved money are the payments, with the same ids
-and accounts.
+Of a file that `bankctl export`, `watch` or `history` wrote, the transfers that moved money are the payments, with
+the same ids and accounts.
 
 Limits: `FILE_BYTES_MAX`; the file is held in memory, in all about 600 bytes a row.
 """
