@@ -496,7 +496,8 @@ export type ListTransfersResponse = Message<"bank.v1.ListTransfersResponse"> & {
 
   /**
    * First page with an account: its balance where the page begins. Newest first, that is the balance at until_ns or until_index;
-   * oldest first, the one at since_ns. Absent: it was not open yet.
+   * oldest first, the one at since_ns. Absent: it was not open yet. For a time that has not come, it is the balance as of
+   * `index`, and later transfers may change it.
    *
    * @generated from field: optional int64 balance = 5;
    */
