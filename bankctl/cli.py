@@ -4,6 +4,7 @@
 prints its stack, and the exit code is 10.
 """
 
+import errno
 import os
 import signal
 import sys
@@ -70,13 +71,20 @@ def run(argv: Sequence[str], host: Host) -> Exit:
     except ENDINGS as error:
         reached = context.reached if context else None
         failure = failure_of_ending(error, reached)
-        is_reader_gone = isinstance(error, BrokenPipeError)
+        is_reader_gone = is_broken_pipe(error)
         if reached or not is_reader_gone:  # `history | head` is no error
             printer.failure(failure)
         flush_or_discard(printer)
         if is_reader_gone:
-            raise
+            raise BrokenPipeError from error
         return failure.exit
+
+
+def is_broken_pipe(error: BaseException) -> bool:
+    """Return whether the reader of stdout has left. Windows reports that as EINVAL."""
+    if sys.platform == "win32" and isinstance(error, OSError) and (error.errno, error.filename) == (errno.EINVAL, None):
+        return True
+    return isinstance(error, BrokenPipeError)
 
 
 def flush_or_discard(printer: Printer) -> None:

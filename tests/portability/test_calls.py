@@ -6,10 +6,13 @@ import resource
 import select
 import selectors
 import threading
+from io import BytesIO, StringIO
 from types import SimpleNamespace
 
 import pytest
 
+from bankctl import cli
+from bankctl.output import Host
 from bankd import os_files
 from bankd.address import split_address
 from bankd.client import SyncBankClient
@@ -53,6 +56,18 @@ async def test_connection_that_was_closed_under_the_client_counts_as_ended_witho
         transport = Transport(stream)
         await stream.aclose()
         assert transport.has_unread()
+
+
+def test_reader_that_leaves_bankctl_on_windows_is_no_error(monkeypatch):
+    class ClosedPipe(StringIO):
+        def write(self, text):
+            raise OSError(errno.EINVAL, "Invalid argument")
+
+    monkeypatch.setattr(cli, "sys", SimpleNamespace(platform="win32"))
+    host = Host(BytesIO(), ClosedPipe(), StringIO(), {})
+    with pytest.raises(BrokenPipeError):
+        cli.run(["version"], host)
+    assert host.stderr.getvalue() == ""
 
 
 def test_socket_that_kqueue_reports_twice_is_reported_once_with_both_events(monkeypatch):
