@@ -13,7 +13,7 @@ import sys
 
 import trio
 
-from bankd.node.heap import tune_heap
+from bankd.process.heap import tune_heap
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder
 from bench import formats_node
 from bench.bare_node import HOST, RECEIVE_BYTES

@@ -34,8 +34,7 @@ MAY_IMPORT = {
     "os_files": frozenset(),
     "file_errors": frozenset({"errors", "units"}),
     "temporary": frozenset({"errors", "file_errors", "os_files"}),
-    "selector": frozenset(),
-    "service_manager": frozenset(),
+    "process": VALUES | {"config"},
     "tls": VALUES | {"file_errors"},
     "auth": VALUES | {"core.ledger", "wire.methods"},
     "http": VALUES | {"auth", "tls"},
@@ -51,8 +50,7 @@ MAY_IMPORT = {
         "config",
         "file_errors",
         "http",
-        "selector",
-        "service_manager",
+        "process",
         "snapshot",
         "tls",
         "tracing",
@@ -60,7 +58,7 @@ MAY_IMPORT = {
         "storage",
     },
     "client": VALUES | {"core.ledger", "tls", "tracing", "wire"},
-    "grpc_server": frozenset({"address", "errors", "selector", "tls"}),
+    "grpc_server": frozenset({"address", "errors", "process.selector", "tls"}),
     "gateway": VALUES
     | {
         "auth",
@@ -72,7 +70,7 @@ MAY_IMPORT = {
         "grpc_server",
         "http",
         "pb",
-        "service_manager",
+        "process",
         "tls",
         "tracing",
         "wire",
@@ -100,7 +98,7 @@ MAY_IMPORT = {
     | {"config", "node.address_book", "node.data_loss", "simulator.history", "snapshot", "storage", "wire"},
     "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
-    | {"config", "commandline", "demo", "file_errors", "gateway", "node", "offline", "simulator", "tracing"},
+    | {"config", "commandline", "demo", "file_errors", "gateway", "node", "offline", "process", "simulator", "tracing"},
     "cli": VALUES | {"commandline", "commands", "file_errors", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES

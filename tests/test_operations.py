@@ -19,8 +19,8 @@ from bankctl.parser import parse
 from bankd import errors
 from bankd.config import Config
 from bankd.errors import Exit, NodeError
-from bankd.node.descriptors import OpenFilesLimited
 from bankd.pb import storage_pb2
+from bankd.process.descriptors import OpenFilesLimited
 from bankd.snapshot.start import open_disk
 from bankd.status import MemberStatus
 from bankd.storage.disk import OsDisk

@@ -174,8 +174,8 @@ def recover(options: argparse.Namespace) -> int:
     if options.dry_run and options.yes:
         warn_ignored("--yes", "--dry-run changes nothing")
     token = "" if options.token_file is None else read_token(options.token_file)
-    from bankd.node.heap import tune_heap
     from bankd.offline.recover import run
+    from bankd.process.heap import tune_heap
 
     tune_heap()
     return run(config, yes=options.yes, dry_run=options.dry_run, token=token)

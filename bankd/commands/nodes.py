@@ -13,13 +13,13 @@ from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
 
 
 def serve(options: argparse.Namespace) -> int:
-    from bankd.node.heap import tune_heap
+    from bankd.process.heap import tune_heap
 
     tune_heap()
     config = load(options, Role.NODE).config
     warn_of_unused_overrides(options, UNUSED_BY_NODES)
-    from bankd.node.logging_setup import keep_stderr_from_blocking, reload_logging
     from bankd.node.serve import ServeNode, run
+    from bankd.process.logging_setup import keep_stderr_from_blocking, reload_logging
 
     keep_stderr_from_blocking()
     serve_node: ServeNode | None = None
@@ -43,8 +43,8 @@ def gateway(options: argparse.Namespace) -> int:
     config = load(options, Role.GATEWAY).config
     warn_of_unused_overrides(options, UNUSED_BY_GATEWAYS)
     from bankd.gateway.serve import run
-    from bankd.node.descriptors import raise_open_files_max
-    from bankd.node.logging_setup import configure_logging, keep_stderr_from_blocking, reload_logging
+    from bankd.process.descriptors import raise_open_files_max
+    from bankd.process.logging_setup import configure_logging, keep_stderr_from_blocking, reload_logging
 
     keep_stderr_from_blocking()
     configure_logging(config.log)

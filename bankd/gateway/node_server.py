@@ -29,13 +29,13 @@ from bankd.gateway.server import listen, make_server
 from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.node.buffers import read_share_bytes
-from bankd.node.descriptors import grpc_connections_max
 from bankd.node.environment import Environment
 from bankd.node.fair_queue import FairQueue
 from bankd.node.health import Health
 from bankd.node.node import Node
 from bankd.node.sender import AutoResetEvent
 from bankd.node.serve import serve
+from bankd.process.descriptors import grpc_connections_max
 from bankd.status import SecurityStatus
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat

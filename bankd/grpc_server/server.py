@@ -31,7 +31,7 @@ from bankd.grpc_server.calls import HOST_SHARE, Call, Service
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.holdings import Holdings
 from bankd.grpc_server.transport import NoTurns, Transport, Turns
-from bankd.selector import READ, make_selector
+from bankd.process.selector import READ, make_selector
 from bankd.tls.session import TlsSession
 
 BACKLOG: Final = 1024  # after a restart all clients connect at once

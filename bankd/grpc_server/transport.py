@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from bankd.errors import TlsFailed
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.rights import STRANGER_S_MAX
-from bankd.selector import READ, WRITE, Selector
+from bankd.process.selector import READ, WRITE, Selector
 from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 
 RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then it is the next client's turn

@@ -19,19 +19,19 @@ from bankd.node.audit import AuditTrail
 from bankd.node.buffers import share_bytes
 from bankd.node.connection import Connection
 from bankd.node.connections import UNANSWERED_PINGS_MAX, Connections, own_time, send_goaway
-from bankd.node.descriptors import ConnectionLimits
 from bankd.node.encryption import AcceptedStream, Encryption
 from bankd.node.error_text import describe_error, peer_host, quoted
 from bankd.node.fair_queue import Work
 from bankd.node.gossip_receiver import GossipReceiver
 from bankd.node.gossiper import Gossiper
 from bankd.node.handshake import receive_first_frames
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.node import Node
 from bankd.node.sender import FrameSender
 from bankd.node.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Transport
+from bankd.process.descriptors import ConnectionLimits
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.status import SecurityStatus
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame

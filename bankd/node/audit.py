@@ -15,7 +15,7 @@ from typing import Final
 
 from bankd.errors import Refusal
 from bankd.node.error_text import quoted
-from bankd.node.logging_setup import RateLimitedLog
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal

@@ -9,8 +9,8 @@ takes nothing from the others, and callers without rights take nothing from call
 from collections import Counter
 from typing import Final, Protocol
 
-from bankd.node.memory import read_memory
 from bankd.node.sender import UNCOUNTED_BYTES, FrameSender
+from bankd.process.memory import read_memory
 from bankd.wire.frames import FrameDecoder
 
 SHARES: Final = 32

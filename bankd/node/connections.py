@@ -26,8 +26,8 @@ from typing import Final, Protocol
 import trio
 
 from bankd.node.buffers import SHARE_BYTES_DEFAULT, Buffered, Buffers
-from bankd.node.descriptors import ConnectionLimits
 from bankd.node.sender import FrameSender, no_limit
+from bankd.process.descriptors import ConnectionLimits
 from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 from bankd.types import NodeId
 from bankd.wire.frames import FrameKind, encode_frame

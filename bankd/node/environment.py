@@ -18,15 +18,15 @@ from trio_util import move_on_when
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import DiskFailed
-from bankd.node.descriptors import raise_open_files_max
 from bankd.node.disk import Committer, OnDurable, OnFailed
-from bankd.node.memory import Memory, read_memory
 from bankd.node.resolver import LookUp, Resolver
 from bankd.node.sender import AutoResetEvent
 from bankd.node.sockets import connect_tcp, listen_tcp
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Poller, TcpPoller, Transport
-from bankd.service_manager import ServiceManager
+from bankd.process.descriptors import raise_open_files_max
+from bankd.process.memory import Memory, read_memory
+from bankd.process.service_manager import ServiceManager
 from bankd.snapshot.start import Opened
 from bankd.storage.disk import Disk, OsDisk
 from bankd.storage.group_commit import GroupCommit

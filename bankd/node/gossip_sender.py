@@ -21,9 +21,9 @@ from bankd.errors import HandshakeRefused, ProtocolError
 from bankd.node.environment import Environment
 from bankd.node.error_text import describe_error
 from bankd.node.handshake import exchange_hellos
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.receiver import Reader, Receiver
 from bankd.node.sender import FrameSender
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.gossip_codec import encode_gossip_message

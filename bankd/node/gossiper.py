@@ -30,10 +30,10 @@ from bankd.core.gossip.ready import (
 from bankd.errors import Code, Refusal
 from bankd.node.environment import Random
 from bankd.node.gossip_sender import GossipSender
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.loop import monotonic_ns
 from bankd.node.node import Node
 from bankd.node.view import role_in
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.storage.identity import Identity
 from bankd.types import NodeId
 from bankd.wire.hello import Hello

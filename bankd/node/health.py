@@ -13,7 +13,7 @@ from bankd.errors import Code, Refusal
 from bankd.node.loop import monotonic_ns
 from bankd.node.node import Node
 from bankd.node.progress import LongSteps
-from bankd.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
+from bankd.process.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
 from bankd.snapshot.start import tick_s
 from bankd.tls.chain import Certificate, why_expired
 from bankd.types import NodeId

@@ -14,10 +14,10 @@ from trio_util import periodic
 
 from bankd.errors import DataDirForeign, DiskFailed, ProtocolError
 from bankd.node.links import PeerLink
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.node import Node
 from bankd.node.peer_status import ThisNode
 from bankd.node.snapshots import Block
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.status import SnapshotPart
 from bankd.storage.history_format import file_name
 from bankd.storage.history_store import HistoryCopy, HistoryStore

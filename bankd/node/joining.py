@@ -16,7 +16,7 @@ from bankd.errors import HandshakeRefused, JoinRefused, ProtocolError
 from bankd.node.environment import Environment
 from bankd.node.error_text import describe_error
 from bankd.node.handshake import exchange_hellos
-from bankd.node.logging_setup import RateLimitedLog
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.snapshot.start import Admission
 from bankd.types import ClusterId, DirectoryId
 from bankd.wire.frames import FrameDecoder

@@ -33,12 +33,12 @@ from bankd.node.environment import Environment
 from bankd.node.error_text import describe_error, innermost
 from bankd.node.forwarding import CallCount, Caller, ForwardedCall, ForwardedCalls
 from bankd.node.handshake import exchange_hellos
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.receiver import Reader, Receiver
 from bankd.node.sender import FrameSender
 from bankd.node.sockets import is_refused
 from bankd.node.tls_stream import TlsStream
 from bankd.node.transport import Transport
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Feature, Hello, check_program

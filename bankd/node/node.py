@@ -55,9 +55,7 @@ from bankd.node.counters import Counters
 from bankd.node.data_loss import end_refill
 from bankd.node.environment import Environment
 from bankd.node.forwarding import CallCount
-from bankd.node.heap import freeze_live_objects
 from bankd.node.links import PeerLink
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.loop import ReplicaLoop, monotonic_ns
 from bankd.node.members import Members
 from bankd.node.receiver import Receiver
@@ -66,6 +64,8 @@ from bankd.node.spare_appends import SpareAppends
 from bankd.node.supplies import Supplies
 from bankd.node.timeline import Timeline
 from bankd.node.view import NodeView
+from bankd.process.heap import freeze_live_objects
+from bankd.process.logging_setup import RateLimitedLog
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent
 from bankd.snapshot.manager import SnapshotManager

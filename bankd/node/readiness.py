@@ -15,7 +15,7 @@ from bankd.core.replica.events import ReadCall
 from bankd.node.calls import InternalCall
 from bankd.node.loop import monotonic_ns
 from bankd.node.node import Node
-from bankd.service_manager import STARTED, ServiceManager
+from bankd.process.service_manager import STARTED, ServiceManager
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
 log = logging.getLogger(__name__)

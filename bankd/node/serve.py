@@ -22,26 +22,26 @@ from bankd.node.acceptor import Acceptor
 from bankd.node.access import Access
 from bankd.node.address_book import AddressBook
 from bankd.node.data_loss import KnownPeers
-from bankd.node.descriptors import (
-    CLIENTS_MAX,
-    FILES_WANTED,
-    ConnectionLimits,
-    connection_limits,
-    grpc_connections_max,
-)
 from bankd.node.encryption import Encryption
 from bankd.node.environment import Environment, system_environment
 from bankd.node.error_text import only_error
 from bankd.node.gossip_sender import GossipSender
 from bankd.node.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
 from bankd.node.health import Health, reporting_health
-from bankd.node.heap import collect_frozen_objects, freeze_state
 from bankd.node.joining import wait_admission
-from bankd.node.logging_setup import configure_logging
 from bankd.node.node import Node
 from bankd.node.progress import logging_progress
 from bankd.node.tasks import Listeners, run_tasks
-from bankd.service_manager import STOPPING
+from bankd.process.descriptors import (
+    CLIENTS_MAX,
+    FILES_WANTED,
+    ConnectionLimits,
+    connection_limits,
+    grpc_connections_max,
+)
+from bankd.process.heap import collect_frozen_objects, freeze_state
+from bankd.process.logging_setup import configure_logging
+from bankd.process.service_manager import STOPPING
 from bankd.snapshot.start import Admission, Opened, as_joining, make_replica, open_disk, tick_s
 from bankd.status import AuthMode
 from bankd.storage.damaged_log import remove_marker

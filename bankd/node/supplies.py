@@ -28,7 +28,7 @@ from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
 from bankd.core.replica import refusals
 from bankd.errors import Refusal
-from bankd.node.memory import Memory
+from bankd.process.memory import Memory
 from bankd.snapshot.manager import Fit
 from bankd.snapshot.start import LOG_SHARE
 from bankd.status import Shortage

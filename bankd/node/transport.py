@@ -11,7 +11,7 @@ from typing import Protocol
 
 import trio
 
-from bankd.selector import READ, make_selector
+from bankd.process.selector import READ, make_selector
 
 Receive = Callable[[], None]
 

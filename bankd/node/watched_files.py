@@ -8,8 +8,8 @@ import trio
 
 from bankd.errors import NodeError
 from bankd.node.environment import WorkerThread
-from bankd.node.logging_setup import RateLimitedLog
 from bankd.node.sender import AutoResetEvent
+from bankd.process.logging_setup import RateLimitedLog
 
 log = logging.getLogger(__name__)
 

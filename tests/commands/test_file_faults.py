@@ -130,7 +130,7 @@ def sound(tmp_path_factory):
 @pytest.fixture
 def folder(sound, tmp_path, monkeypatch):
     monkeypatch.chdir(shutil.copytree(sound, tmp_path / "copy"))
-    monkeypatch.setattr("bankd.node.heap.tune_heap", lambda: None)
+    monkeypatch.setattr("bankd.process.heap.tune_heap", lambda: None)
 
 
 @pytest.fixture(scope="module")

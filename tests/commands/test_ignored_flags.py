@@ -56,8 +56,8 @@ def test_flags_that_all_have_their_effect_get_no_warning(capsys, command):
 
 
 def test_node_warns_of_the_address_of_a_gateway(capsys, monkeypatch):
-    monkeypatch.setattr("bankd.node.heap.tune_heap", lambda: None)
-    monkeypatch.setattr("bankd.node.logging_setup.keep_stderr_from_blocking", lambda: None)
+    monkeypatch.setattr("bankd.process.heap.tune_heap", lambda: None)
+    monkeypatch.setattr("bankd.process.logging_setup.keep_stderr_from_blocking", lambda: None)
     monkeypatch.setattr("bankd.node.serve.run", lambda *arguments, **keywords: 0)
     assert main(["serve", "bankd.toml", "--set", "gateway.listen=127.0.0.1:1", "--set", "gateway.drain_delay=1s"]) == 0
     assert capsys.readouterr().err.count("is ignored") == 1

@@ -24,7 +24,7 @@ from bankd.grpc_server.frames import (
 )
 from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.transport import HANDSHAKE_S_MAX, QUIET_CHECKS_MAX, SILENT_CHECKS_MAX, Transport
-from bankd.selector import READ, make_selector
+from bankd.process.selector import READ, make_selector
 from tests.grpc_server.http2_client import ECHO, LATER, Client, message
 
 HOST = "127.0.0.1"

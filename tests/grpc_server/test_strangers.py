@@ -23,7 +23,7 @@ from bankd.grpc_server.frames import (
 )
 from bankd.grpc_server.rights import STRANGER_REQUEST_BYTES_MAX, STRANGER_S_MAX, STRANGER_SENT_BYTES_MAX, Standing
 from bankd.grpc_server.transport import BASE_BYTES, HANDSHAKE_S_MAX, STRANGER_CHECKS_MAX, Transport
-from bankd.selector import READ, make_selector
+from bankd.process.selector import READ, make_selector
 from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 from tests.grpc_server.http2_client import ECHO, LATER, MANY, Client, message
 from tests.grpc_server.test_calls import status_of

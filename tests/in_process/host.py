@@ -11,8 +11,8 @@ from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.node.environment import Environment
 from bankd.node.error_text import innermost
-from bankd.node.memory import Memory
 from bankd.node.serve import serve
+from bankd.process.memory import Memory
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
 from tests.in_process.committer import NS_PER_S, LoopCommitter

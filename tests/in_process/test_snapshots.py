@@ -5,8 +5,8 @@ from base64 import b64encode
 
 import pytest
 
-from bankd.node.memory import Memory
 from bankd.node.progress import steps_of
+from bankd.process.memory import Memory
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.manager import SENT_BYTES

@@ -8,10 +8,10 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import HandshakeRefused
 from bankd.node.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.node.calls import ANSWER_BYTES
-from bankd.node.descriptors import connection_limits
 from bankd.node.error_text import TEXT_CHARS_MAX
-from bankd.node.logging_setup import LINES_PER_SECOND_MAX
 from bankd.node.sender import CONGESTED_BYTES
+from bankd.process.descriptors import connection_limits
+from bankd.process.logging_setup import LINES_PER_SECOND_MAX
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame

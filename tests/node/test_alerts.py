@@ -20,8 +20,8 @@ from bankd.errors import BankError
 from bankd.http.metrics import metrics_page
 from bankd.http.pages import Request
 from bankd.node.encryption import Encryption
-from bankd.node.memory import Memory
 from bankd.node.metrics import node_metrics
+from bankd.process.memory import Memory
 from tests.in_process.client import CLUSTER
 from tests.in_process.world import run_world
 from tests.requirements import needs

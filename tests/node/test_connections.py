@@ -9,8 +9,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from bankd.node.connections import BUFFERS_SHARES, CLIENT_IDLE_CHECKS_MAX, STALLED_CHECKS_MAX, Connections, own_time
-from bankd.node.descriptors import ConnectionLimits
 from bankd.node.sender import UNCOUNTED_BYTES, FrameSender
+from bankd.process.descriptors import ConnectionLimits
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import PeerRole

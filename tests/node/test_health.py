@@ -6,7 +6,7 @@ from contextlib import suppress
 import trio
 
 from bankd.node.health import WRITE_S_MAX, Health, reporting_health
-from bankd.service_manager import ServiceManager
+from bankd.process.service_manager import ServiceManager
 from tests.node.scenarios import in_world
 
 

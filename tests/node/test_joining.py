@@ -6,7 +6,7 @@ import trio
 from bankd.config.settings import ClusterSection
 from bankd.node.environment import system_environment
 from bankd.node.joining import wait_admission
-from bankd.node.logging_setup import REPEATED_EVERY_S
+from bankd.process.logging_setup import REPEATED_EVERY_S
 from tests.in_process.world import Settings, config_of
 
 

@@ -4,9 +4,9 @@ import pytest
 import trio
 
 from bankd.node.health import Health
-from bankd.node.memory import Memory
 from bankd.node.supplies import RELIEF, Supplies, Supply, clients_shortage
 from bankd.node.supply_watch import TRANSFER_INTERVAL_S
+from bankd.process.memory import Memory
 from bankd.snapshot.manager import Fit
 from bankd.types import LINEARIZABLE, Stale
 from bankd.wire import client_codec as codec

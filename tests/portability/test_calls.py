@@ -19,8 +19,8 @@ from bankd.client import SyncBankClient
 from bankd.client.environment import connect_tcp
 from bankd.client.loop_adapters import Transport
 from bankd.client.sync_driver import in_threads
-from bankd.node.descriptors import raise_open_files_max
-from bankd.selector import READ, WRITE, PortableSelector
+from bankd.process.descriptors import raise_open_files_max
+from bankd.process.selector import READ, WRITE, PortableSelector
 from tests.client.fake_server import FakeServer
 
 

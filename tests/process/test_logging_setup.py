@@ -3,9 +3,11 @@
 import json
 import logging
 import os
+import re
 import signal
 import sys
 from io import StringIO
+from pathlib import Path
 from threading import Event
 
 import pytest
@@ -16,16 +18,17 @@ from bankd.config.settings import Config, LogSection
 from bankd.errors import ConfigInvalid, Exit
 from bankd.node.audit import log as audit_log
 from bankd.node.error_text import TEXT_CHARS_MAX, describe_error, innermost, peer_host, quoted
-from bankd.node.logging_setup import (
+from bankd.node.serve import run
+from bankd.node.transport import TcpTransport
+from bankd.process.logging_setup import (
     LINES_PER_SECOND_MAX,
+    LOGGERS,
     REMEMBERED_LINES_MAX,
     REPEATED_EVERY_S,
     RateLimitedLog,
     configure_logging,
     reload_logging,
 )
-from bankd.node.serve import run
-from bankd.node.transport import TcpTransport
 from tests.bankctl.harness import Terminal
 
 
@@ -198,3 +201,11 @@ def test_level_for_a_module_that_does_not_exist_is_told(stderr):
     )
     (line,) = written.getvalue().splitlines()
     assert "log_module_unknown name=bankd.node.link " in line
+
+
+def test_table_of_loggers_has_those_of_the_program():
+    root, used = Path(__file__).parents[2], set()
+    for file in root.glob("bankd/**/*.py"):
+        module = ".".join(file.relative_to(root).with_suffix("").parts)
+        used |= {name or module for name in re.findall(r'getLogger\((?:__name__|"(.+)")\)', file.read_text())}
+    assert used == {f"{parent}.{last}" for parent, names in LOGGERS.items() for last in names.split()}

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from bankd.node.memory import PAGE_BYTES, Memory, read_memory
+from bankd.process.memory import PAGE_BYTES, Memory, read_memory
 
 MIB = 2**20
 USED = 100 * MIB

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd.node.descriptors import (
+from bankd.process.descriptors import (
     CONNECTIONS_MIN,
     FILES_PER_PEER,
     PEERS_MIN,

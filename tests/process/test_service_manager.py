@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from bankd.service_manager import STARTED, ServiceManager
+from bankd.process.service_manager import STARTED, ServiceManager
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])

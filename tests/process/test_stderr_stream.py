@@ -10,7 +10,7 @@ from threading import Event
 
 import pytest
 
-from bankd.node.stderr_stream import WAITING_BYTES_MAX, LogStream
+from bankd.process.stderr_stream import WAITING_BYTES_MAX, LogStream
 
 LINE = f"{'x' * 99}\n"
 LINES = 3 * WAITING_BYTES_MAX // len(LINE)  # more than wait at the most, with those that the thread has taken
@@ -56,7 +56,7 @@ def test_end_of_the_process_waits_for_the_last_lines_and_not_for_a_reader_that_i
 
     stream = LogStream(-1, lost, write_some)
     stream.write("last words")
-    monkeypatch.setattr("bankd.node.stderr_stream.LAST_LINES_S_MAX", 0.0)
+    monkeypatch.setattr("bankd.process.stderr_stream.LAST_LINES_S_MAX", 0.0)
     assert not stream.finish()
     monkeypatch.undo()
     is_read.set()
@@ -118,8 +118,8 @@ def test_what_is_printed_in_pieces_leaves_as_one_line():
 PROCESS = """\
 import logging, sys
 from bankd.config.settings import LogSection
-from bankd.node import stderr_stream
-from bankd.node.logging_setup import configure_logging, keep_stderr_from_blocking
+from bankd.process import stderr_stream
+from bankd.process.logging_setup import configure_logging, keep_stderr_from_blocking
 
 stderr_stream.LAST_LINES_S_MAX = float(sys.argv[1])
 keep_stderr_from_blocking()

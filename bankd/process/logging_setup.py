@@ -11,7 +11,6 @@ import os
 import sys
 import time
 from collections.abc import Callable
-from pathlib import Path
 from threading import Lock
 from typing import Final
 
@@ -19,11 +18,20 @@ import attrs
 
 from bankd.config.settings import LogSection
 from bankd.errors import ConfigInvalid
-from bankd.node.stderr_stream import unblock_stderr
+from bankd.process.stderr_stream import unblock_stderr
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("bankd.node.logging_setup")
 
-PACKAGE: Final = Path(__file__).parent.parent
+# Operators configure these names, so a logger keeps its name when its module moves.
+LOGGERS: Final = {
+    "bankd.gateway": "certificate health node_server pages serve server service",
+    "bankd.grpc_server": "calls transport",
+    "bankd.http": "pages server",
+    "bankd.node": "acceptor access audit calls clock_watch dashboard encryption gossip_sender gossiper "
+    "history_repair joining links logging_setup node pages progress readiness serve "
+    "supply_watch tasks watched_files",
+    "bankd.tracing": "gateway",
+}
 COLORS: Final = {logging.WARNING: "33", logging.ERROR: "1;31", logging.CRITICAL: "1;31"}  # SGR codes
 _levels_before: Final[dict[str, int]] = {}  # of the loggers whose level the configuration has changed
 _reloading: Final = Lock()  # signals may come faster than a slow disk reads: the last one counts
@@ -167,13 +175,13 @@ def _apply(section: LogSection) -> None:
         logger = logging.getLogger(module)
         _levels_before[module] = logger.level
         logger.setLevel(level.upper())
-        if module.startswith(f"{PACKAGE.name}.") and not _is_module(module):
-            log.warning("log_module_unknown name=%s why='the program has no such module'", module)
+        if module.startswith("bankd.") and not _is_logger(module):
+            log.warning("log_module_unknown name=%s why='the program has no such logger'", module)
 
 
-def _is_module(name: str) -> bool:
-    path = PACKAGE.parent.joinpath(*name.split("."))
-    return path.is_dir() or path.with_suffix(".py").exists()
+def _is_logger(name: str) -> bool:
+    parent, _, last = name.rpartition(".")
+    return name in LOGGERS or last in LOGGERS.get(parent, "").split()
 
 
 def keep_stderr_from_blocking() -> None:

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 import trio
 
-from bankd.selector import READ, WRITE, PortableSelector, make_selector
+from bankd.process.selector import READ, WRITE, PortableSelector, make_selector
 
 
 @pytest.fixture(params=[make_selector, PortableSelector])
