@@ -23,7 +23,7 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import AppendRequest, AppendResponse, Entry, EntryType
 from bankd.core.replica.core import GATHERED_ENTRIES_MAX
 from bankd.core.versions import NEWEST_VERSIONS
-from bankd.storage.records import SECTOR_BYTES, Place, encode_batch
+from bankd.storage.log.records import SECTOR_BYTES, Place, encode_batch
 from bankd.types import AccountId, LogIndex, NodeId, Term, TimeNs
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.entries import decode_batch, encode_batch_head

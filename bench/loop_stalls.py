@@ -33,8 +33,8 @@ from bankd.process.heap import freeze_state, tune_heap
 from bankd.snapshot.jobs import Work
 from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
 from bankd.snapshot.restore import restore
-from bankd.storage.disk import OsDisk
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import AccountId, ClusterId, LogIndex, NodeId, Term, TimeNs, TxId
 from bankd.wire.entries import encode_configuration
 from bench.table import Table

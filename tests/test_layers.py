@@ -114,6 +114,11 @@ MAY_IMPORT = {
         "tracing.setup",
     },
 }
+# The folders and modules of a package, from the top down. Each imports only those that come after it.
+FOLDERS = {
+    "bankd.storage": ("snapshots", "history", "log", "files"),
+}  # end of FOLDERS
+FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
     | CORE
@@ -192,6 +197,20 @@ def test_module_keeps_to_its_layer(unit, file):
     package = ".".join(file.relative_to(ROOT).parent.parts)
     excused = EXCUSED.get(str(file.relative_to(ROOT)), ())
     assert violations(unit, package, file.read_text(), excused) == []
+
+
+@pytest.mark.parametrize(("package", "order"), FOLDERS.items())
+def test_folders_of_a_package_import_only_those_below_them(package, order):
+    top = ROOT.joinpath(*package.split("."))
+    assert {file.parent.name for file in top.glob("*/__init__.py")} <= set(order), "a folder is in no row of FOLDERS"
+    upward = [
+        f"{file.relative_to(ROOT)} imports {name}"
+        for place, folder in enumerate(order)
+        for file in [*top.glob(f"{folder}/**/*.py"), *top.glob(f"{folder}.py")]
+        for name in imported(ast.parse(file.read_text()), ".".join(file.relative_to(ROOT).parent.parts))
+        if name.startswith(tuple(f"{package}.{above}." for above in order[:place]))
+    ]
+    assert upward == []
 
 
 PLANTED = [

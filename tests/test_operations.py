@@ -23,8 +23,8 @@ from bankd.pb import storage_pb2
 from bankd.process.descriptors import OpenFilesLimited
 from bankd.snapshot.start import open_disk
 from bankd.status import MemberStatus
-from bankd.storage.disk import OsDisk
-from bankd.storage.framed_file import framed
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.framed_file import framed
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
 from bankd.wire.hello import Hello, PeerRole, check_hello
 from tests.bankctl.harness import Terminal

@@ -28,9 +28,9 @@ from bankd.process.descriptors import raise_open_files_max
 from bankd.process.memory import Memory, read_memory
 from bankd.process.service_manager import ServiceManager
 from bankd.snapshot.start import Opened
-from bankd.storage.disk import Disk, OsDisk
-from bankd.storage.group_commit import GroupCommit
-from bankd.storage.wal import Wal
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.log.group_commit import GroupCommit
+from bankd.storage.log.wal import Wal
 
 CLOSE_S_MAX: Final = 5.0  # far beyond any fsync of a disk that works
 

@@ -34,7 +34,7 @@ from bankd.node.loop import monotonic_ns
 from bankd.node.node import Node
 from bankd.node.view import role_in
 from bankd.process.logging_setup import RateLimitedLog
-from bankd.storage.identity import Identity
+from bankd.storage.files.identity import Identity
 from bankd.types import NodeId
 from bankd.wire.hello import Hello
 

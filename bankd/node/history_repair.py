@@ -19,9 +19,10 @@ from bankd.node.peer_status import ThisNode
 from bankd.node.snapshots import Block
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.status import SnapshotPart
-from bankd.storage.history_format import file_name
-from bankd.storage.history_store import HistoryCopy, HistoryStore
-from bankd.storage.snapshot_format import SnapshotDamaged, decode_header
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.format import file_name
+from bankd.storage.history.store import HistoryCopy, HistoryStore
+from bankd.storage.snapshots.format import decode_header
 from bankd.types import LogIndex, Term
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method

@@ -70,10 +70,10 @@ from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent
 from bankd.snapshot.manager import SnapshotManager
 from bankd.status import MeshStatus, NodeStatus, SnapshotPart
-from bankd.storage.damaged_log import RefillMarker
 from bankd.storage.data_dir import DataDir
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.wal import Wal
+from bankd.storage.log.damaged_log import RefillMarker
+from bankd.storage.log.wal import Wal
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.tracing.setup import is_on
 from bankd.types import LogIndex, NodeId, Starts
 from bankd.wire.frames import ITEM, RESPONSE, FrameKind, encode_frame

@@ -44,7 +44,7 @@ from bankd.process.logging_setup import configure_logging
 from bankd.process.service_manager import STOPPING
 from bankd.snapshot.start import Admission, Opened, as_joining, make_replica, open_disk, tick_s
 from bankd.status import AuthMode
-from bankd.storage.damaged_log import remove_marker
+from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import start_as_environment_says
 from bankd.types import NodeId
 from bankd.wire.hello import PeerRole

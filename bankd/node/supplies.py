@@ -32,7 +32,7 @@ from bankd.process.memory import Memory
 from bankd.snapshot.manager import Fit
 from bankd.snapshot.start import LOG_SHARE
 from bankd.status import Shortage
-from bankd.storage.file_names import HISTORY
+from bankd.storage.files.file_names import HISTORY
 from bankd.types import NodeId
 from bankd.units import byte_size
 

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from bankd.storage.identity import Identity
+from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex
 
 # States of files, as JSON has them. Files in the last three are not checked, see verify.py. A segment may also be sealed, open or unused.

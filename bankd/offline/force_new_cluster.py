@@ -37,11 +37,11 @@ from bankd.offline.verify import examine, require_data_dir
 from bankd.snapshot.history_reads import HistoryFiles
 from bankd.snapshot.start import wal_options
 from bankd.status import NodeStatus
-from bankd.storage.disk import Disk, OsDisk
-from bankd.storage.file_names import HISTORY, NEXT
-from bankd.storage.identity import Identity
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.file_names import HISTORY, NEXT
+from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import finish_replacement, replaced_path
-from bankd.storage.snapshot_format import SnapshotHeader
+from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
 from bankd.wire.entries import decode_configuration, encode_configuration
 from bankd.wire.snapshot_rows import encode_block

@@ -18,12 +18,12 @@ from bankd.offline.snapshot_check import SnapshotCheck
 from bankd.snapshot.backup_history import BackupFile
 from bankd.snapshot.files import open_read_only
 from bankd.snapshot.history_reads import HistoryFiles
-from bankd.storage.file_names import HISTORY
-from bankd.storage.history_format import content_id_in
-from bankd.storage.history_reader import HistoryReader
-from bankd.storage.id_index import IdIndex
-from bankd.storage.id_segment import SegmentUnusable
-from bankd.storage.snapshot_format import SnapshotDamaged
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.file_names import HISTORY
+from bankd.storage.history.format import content_id_in
+from bankd.storage.history.id_index import IdIndex
+from bankd.storage.history.id_segment import SegmentUnusable
+from bankd.storage.history.reader import HistoryReader
 
 
 def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine], list[Finding]]:

@@ -22,12 +22,12 @@ from bankd.offline.findings import Json, field_lines, identity_json, number_json
 from bankd.offline.history_check import with_ids_checked
 from bankd.offline.rows import DAMAGE, Row, held_configuration, rfc3339, segment_rows
 from bankd.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
-from bankd.storage.disk import OsDisk
-from bankd.storage.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
-from bankd.storage.identity import META_BYTES_MAX, MetaFound, inspect_meta
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
+from bankd.storage.files.identity import META_BYTES_MAX, MetaFound, inspect_meta
 from bankd.storage.install_data_dir import read_identity
-from bankd.storage.segment import MAGIC, sequence_in
-from bankd.storage.snapshot_format import MAGIC as SNAPSHOT_MAGIC
+from bankd.storage.log.segment import MAGIC, sequence_in
+from bankd.storage.snapshots.format import MAGIC as SNAPSHOT_MAGIC
 from bankd.types import ClusterId, LogIndex
 
 _HEADINGS: Final = ("SEG", "OFFSET", "BATCH", "INDEX", "TERM", "TYPE", "BYTES", "HOLDS")

@@ -1,6 +1,6 @@
 """Check the files of a log without running it: every checksum, every order, to the last byte, also after damage.
 
-The rules are those of a starting node (storage/recovery.py). Two things are different:
+The rules are those of a starting node (storage/log/recovery.py). Two things are different:
 
 - the check continues after damage, as far as the next batch that proves itself. What depends on all that came before
   (indexes, terms, where the next segment must begin) is checked up to the first damage only;
@@ -20,11 +20,11 @@ from bankd.commandline.terminal import Progress
 from bankd.core.raft.messages import Entry
 from bankd.offline.files import Unreadable, read_file
 from bankd.offline.findings import DAMAGED, UNREADABLE, FileLine, Finding
-from bankd.storage.file_names import WAL
-from bankd.storage.records import shown
-from bankd.storage.recovery import LogReader
-from bankd.storage.scan import Sound, is_zero
-from bankd.storage.segment import Owner
+from bankd.storage.files.file_names import WAL
+from bankd.storage.log.records import shown
+from bankd.storage.log.recovery import LogReader
+from bankd.storage.log.scan import Sound, is_zero
+from bankd.storage.log.segment import Owner
 from bankd.types import LogIndex
 
 

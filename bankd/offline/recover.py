@@ -34,11 +34,11 @@ from bankd.node.serve import serve
 from bankd.offline.verify import verify
 from bankd.snapshot.start import FIRST_INDEX, as_joining
 from bankd.status import MembershipReport, MemberStatus, NodeStatus
-from bankd.storage.disk import Disk, OsDisk
-from bankd.storage.file_names import NOTHING, SNAPSHOTS
-from bankd.storage.identity import Identity
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.file_names import NOTHING, SNAPSHOTS
+from bankd.storage.files.identity import Identity
+from bankd.storage.files.lock import shared_lock
 from bankd.storage.install_data_dir import read_identity
-from bankd.storage.lock import shared_lock
 
 LEADER_ELECTION_TIMEOUTS: Final = 10  # by then a quorum that is well has elected one (V1)
 STATUS_S: Final = 3.0

@@ -24,8 +24,8 @@ from bankd.offline.findings import Finding
 from bankd.offline.log_check import LogCheck
 from bankd.offline.snapshot_check import SnapshotCheck, difference
 from bankd.snapshot.history_reads import HistoryFiles, NoHistory, apply_entry
-from bankd.storage.id_segment import SegmentUnusable
-from bankd.storage.snapshot_format import SnapshotDamaged
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.types import LogIndex
 from bankd.wire.entries import decode_batch, decode_configuration
 

@@ -26,7 +26,7 @@ from bankd.offline.findings import (
 from bankd.offline.replay import LedgerSummary
 from bankd.offline.snapshot_check import SnapshotCheck
 from bankd.offline.start_forecast import Start
-from bankd.storage.identity import Identity
+from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex, Term
 
 _LABEL: Final = 9  # characters before what a line says

@@ -31,15 +31,16 @@ from bankd.snapshot.backup_history import BackupFile, BackupHistory
 from bankd.snapshot.files import open_read_only, open_snapshot, read_state
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.start import begin_log_after, cluster_id_of, wal_options
-from bankd.storage.disk import Disk, OsDisk
-from bankd.storage.file_names import HISTORY, IDS_SUFFIX
-from bankd.storage.identity import Identity
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX
+from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import create_data_dir
+from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
-from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader
-from bankd.storage.snapshot_reader import SnapshotReader
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.wal import Wal, WalOptions
+from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
 from bankd.wire.entries import encode_configuration
 from bankd.wire.snapshot_rows import with_index

@@ -16,9 +16,9 @@ from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.offline.findings import Json, counted
-from bankd.storage.records import SECTOR_BYTES, Base, Place, Record, Seal
-from bankd.storage.scan import Corruption, Found, Sound, TornWrite, first_place, first_place_without_header, scan
-from bankd.storage.segment import HeaderDamaged, Owner, SegmentHeader, cut_short, parse_header
+from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
+from bankd.storage.log.scan import Corruption, Found, Sound, TornWrite, first_place, first_place_without_header, scan
+from bankd.storage.log.segment import HeaderDamaged, Owner, SegmentHeader, cut_short, parse_header
 from bankd.wire.entries import decode_batch, decode_configuration
 
 DAMAGE = "damage"

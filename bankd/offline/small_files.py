@@ -1,6 +1,6 @@
 """Check the small files of a data directory: META, REFILL, PEERS, and `wal/STATE`, the copy of term and vote.
 
-- REFILL marks a node that must be refilled. A marker that cannot be read still counts as one (storage/damaged_log.py).
+- REFILL marks a node that must be refilled. A marker that cannot be read still counts as one (storage/log/damaged_log.py).
 - PEERS lists the peers that this node has met. A start ignores a damaged one (storage/peer_starts.py).
 - `wal/STATE` also shows whether the log has lost a term or a vote.
 
@@ -17,12 +17,12 @@ import attrs
 from bankd.offline.files import Unreadable, read_file
 from bankd.offline.findings import DAMAGED, SOUND, UNREADABLE, FileLine, Finding
 from bankd.offline.log_check import LogCheck
-from bankd.storage.damaged_log import REFILL_BYTES_MAX, RefillMarker, decode_marker, marker_damage
-from bankd.storage.file_names import META, PEERS, REFILL, STATE, WAL
-from bankd.storage.identity import Identity, inspect_meta, require_known
+from bankd.storage.files.file_names import META, PEERS, REFILL, STATE, WAL
+from bankd.storage.files.identity import Identity, inspect_meta, require_known
+from bankd.storage.log.damaged_log import REFILL_BYTES_MAX, RefillMarker, decode_marker, marker_damage
+from bankd.storage.log.segment import Owner
+from bankd.storage.log.state_file import StateFound, find_lost_vote, inspect_state
 from bankd.storage.peer_starts import PEERS_BYTES_MAX, decode_peers
-from bankd.storage.segment import Owner
-from bankd.storage.state_file import StateFound, find_lost_vote, inspect_state
 from bankd.types import NodeId
 
 T = TypeVar("T")

@@ -24,12 +24,13 @@ from bankd.snapshot.files import verify as verify_file
 from bankd.snapshot.history_reads import HistoryFiles
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.disk import OsDisk
-from bankd.storage.file_names import HISTORY, IDS_SUFFIX
-from bankd.storage.history_format import file_name as history_name
-from bankd.storage.history_reader import HistoryReader
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader, file_name, place_in_log
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX
+from bankd.storage.history.format import file_name as history_name
+from bankd.storage.history.reader import HistoryReader
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.snapshots.format import SnapshotHeader, file_name, place_in_log
 from bankd.temporary import temporary_folder
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration

@@ -25,10 +25,10 @@ from bankd.offline.log_check import LogCheck
 from bankd.offline.small_files import FileCheck
 from bankd.offline.snapshot_check import SnapshotCheck, newest_sound
 from bankd.snapshot.start_decision import Action, Found, decide_start
-from bankd.storage.damaged_log import RefillMarker
-from bankd.storage.identity import Identity
-from bankd.storage.segment import Owner
-from bankd.storage.state_file import StateFound
+from bankd.storage.files.identity import Identity
+from bankd.storage.log.damaged_log import RefillMarker
+from bankd.storage.log.segment import Owner
+from bankd.storage.log.state_file import StateFound
 from bankd.types import LogIndex, NodeId
 from bankd.wire.entries import decode_configuration
 

@@ -26,7 +26,7 @@ from bankd.offline.small_files import STATE_FILE, check_marker, check_meta, chec
 from bankd.offline.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
 from bankd.offline.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.snapshot.files import refuse_backup_folder
-from bankd.storage.file_names import (
+from bankd.storage.files.file_names import (
     DAMAGED_SUFFIX,
     FORMER,
     HISTORY,
@@ -43,9 +43,9 @@ from bankd.storage.file_names import (
     TEMPORARY_SUFFIX,
     WAL,
 )
-from bankd.storage.identity import Identity
-from bankd.storage.lock import shared_lock
-from bankd.storage.segment import Owner
+from bankd.storage.files.identity import Identity
+from bankd.storage.files.lock import shared_lock
+from bankd.storage.log.segment import Owner
 from bankd.types import LogIndex
 
 

@@ -10,11 +10,12 @@ import attrs
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DataDirForeign, FileUnusable
 from bankd.snapshot.files import create, open_read_only
-from bankd.storage.history_format import content_hash
-from bankd.storage.history_format import file_name as history_name
-from bankd.storage.pending_file import PendingFile
-from bankd.storage.snapshot_format import HEADER_BYTES_MAX, damaged, decode_header, file_name, own_bytes
-from bankd.storage.snapshot_format import SnapshotDamaged as SnapshotDamaged  # for those who call `fetch`
+from bankd.storage.files.damage import SnapshotDamaged as SnapshotDamaged  # for those who call `fetch`
+from bankd.storage.files.damage import damaged
+from bankd.storage.files.pending_file import PendingFile
+from bankd.storage.history.format import content_hash
+from bankd.storage.history.format import file_name as history_name
+from bankd.storage.snapshots.format import HEADER_BYTES_MAX, decode_header, file_name, own_bytes
 from bankd.types import ClusterId
 
 PIECE_BYTES: Final = 1 << 20

@@ -14,12 +14,12 @@ from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
 from bankd.core.ledger.state_blocks import AccountRows, TransferRows
 from bankd.errors import DiskFailed, FileUnusable
-from bankd.storage.disk import DiskFile
-from bankd.storage.file_names import HISTORY
-from bankd.storage.history_format import file_name
-from bankd.storage.history_reader import HistoryReader
-from bankd.storage.snapshot_format import SnapshotDamaged, damaged
-from bankd.storage.snapshot_reader import SnapshotReader
+from bankd.storage.files.damage import SnapshotDamaged, damaged
+from bankd.storage.files.disk import DiskFile
+from bankd.storage.files.file_names import HISTORY
+from bankd.storage.history.format import file_name
+from bankd.storage.history.reader import HistoryReader
+from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.types import TransferStatus
 
 OpenFile = Callable[[Path], DiskFile]  # for reading; raises FileUnusable

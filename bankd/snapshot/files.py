@@ -27,11 +27,12 @@ from bankd.file_errors import unreadable, unwritable
 from bankd.os_files import O_BINARY
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
-from bankd.storage.disk import OsDisk, OsFile
-from bankd.storage.file_names import SNAPSHOT_SUFFIXES
-from bankd.storage.pending_file import PendingFile
-from bankd.storage.snapshot_format import HEADER_BYTES_MAX, SnapshotDamaged, SnapshotHeader, decode_header
-from bankd.storage.snapshot_reader import SnapshotReader
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import OsDisk, OsFile
+from bankd.storage.files.file_names import SNAPSHOT_SUFFIXES
+from bankd.storage.files.pending_file import PendingFile
+from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
+from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.temporary import temporary_path
 from bankd.wire.entries import decode_configuration
 

@@ -24,14 +24,15 @@ from bankd.errors import DiskFailed
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.snapshot.restore import Restored, State, restore
-from bankd.storage.account_table import AccountColumns, Balances
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.history_writer import HistoryWriter
-from bankd.storage.id_index import ROWS_END
-from bankd.storage.id_table import TableBuilder
-from bankd.storage.snapshot_format import HISTORY_FILES_MAX, SnapshotDamaged, filed_kinds
-from bankd.storage.snapshot_reader import SnapshotReader
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.account_table import AccountColumns, Balances
+from bankd.storage.history.id_index import ROWS_END
+from bankd.storage.history.id_table import TableBuilder
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.history.writer import HistoryWriter
+from bankd.storage.snapshots.format import HISTORY_FILES_MAX, filed_kinds
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Report, no_report
 
 ACCOUNTS_STEP: Final = 2_000  # whose balances are asked for in one step of a millisecond

@@ -19,11 +19,11 @@ from bankd.errors import DiskFailed
 from bankd.snapshot.history_reads import HistoryFiles, read_history
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent, Work, blocking
-from bankd.storage.history_format import file_name
-from bankd.storage.history_reader import HistoryUnreadable
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.id_segment import SegmentUnusable
-from bankd.storage.snapshot_format import SnapshotDamaged
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.format import file_name
+from bankd.storage.history.id_segment import SegmentUnusable
+from bankd.storage.history.reader import HistoryUnreadable
+from bankd.storage.history.store import HistoryStore
 from bankd.types import LogIndex
 
 READS_WAITING_MAX: Final = 2**31  # the replica limits them

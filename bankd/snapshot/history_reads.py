@@ -32,9 +32,9 @@ from bankd.core.ledger.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, TEXTS_REA
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.state_blocks import ROWS_MAX
 from bankd.snapshot.jobs import Work, blocking, run_blocking
-from bankd.storage.history_format import HistoryBlock
-from bankd.storage.history_reader import HistoryReader
-from bankd.storage.id_index import Found, IdIndex
+from bankd.storage.history.format import HistoryBlock
+from bankd.storage.history.id_index import Found, IdIndex
+from bankd.storage.history.reader import HistoryReader
 from bankd.types import LogIndex, TimeNs, TransferStatus
 
 BLOCKS_STEP: Final = 8

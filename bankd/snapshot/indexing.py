@@ -1,4 +1,4 @@
-"""Keep the id index of a node (storage/id_index.py): add history files to it, merge its segments, and make damaged ones again.
+"""Keep the id index of a node (storage/history/id_index.py): add history files to it, merge its segments, and make damaged ones again.
 
 Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a start; one call waits for
 another. `tidy` replaces segments that are there already. So a merge that takes a minute delays no snapshot.
@@ -24,12 +24,12 @@ from bankd.errors import DiskFull
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.jobs import Work, blocking
 from bankd.snapshot.segment_drafts import SegmentDraft
-from bankd.storage.history_format import HistoryBlock
-from bankd.storage.history_store import ID_BYTES, HistoryStore
-from bankd.storage.id_index import IdIndex, filter_bits, merges
-from bankd.storage.id_segment import BytesFile, Contents, Segment, SegmentUnusable, encode_segment, names_from
-from bankd.storage.id_table import TableBuilder
-from bankd.storage.snapshot_format import damaged
+from bankd.storage.files.damage import damaged
+from bankd.storage.history.format import HistoryBlock
+from bankd.storage.history.id_index import IdIndex, filter_bits, merges
+from bankd.storage.history.id_segment import BytesFile, Contents, Segment, SegmentUnusable, encode_segment, names_from
+from bankd.storage.history.id_table import TableBuilder
+from bankd.storage.history.store import ID_BYTES, HistoryStore
 from bankd.types import Report, no_report
 
 BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte

@@ -48,13 +48,14 @@ from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent, Work, blocking, keeping_pace
 from bankd.snapshot.restore import blocks_of, restore
 from bankd.status import SnapshotPart
-from bankd.storage.history_format import file_name
-from bankd.storage.history_reader import HistoryUnreadable
-from bankd.storage.history_store import ID_BYTES, ROW_BYTES
-from bankd.storage.snapshot_format import CHUNK_BYTES_MAX, SnapshotDamaged, SnapshotHeader
-from bankd.storage.snapshot_reader import SnapshotReader
-from bankd.storage.snapshot_store import SnapshotGone, SnapshotStore
-from bankd.storage.snapshot_writer import IncomingSnapshot, SnapshotWriter
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.format import file_name
+from bankd.storage.history.reader import HistoryUnreadable
+from bankd.storage.history.store import ID_BYTES, ROW_BYTES
+from bankd.storage.snapshots.format import CHUNK_BYTES_MAX, SnapshotHeader
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.store import SnapshotGone, SnapshotStore
+from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Report, no_report
 from bankd.wire.requests import ReadSnapshot
 from bankd.wire.snapshot_codec import PART_BYTES_MAX, snapshot_damaged, snapshot_not_found, snapshot_offset_wrong

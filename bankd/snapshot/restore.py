@@ -26,7 +26,8 @@ from bankd.core.ledger.state_blocks import Block, StateInvalid, StateNewer
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.errors import DataDirForeign, ProtocolError
 from bankd.snapshot.jobs import Work, blocking
-from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId, Report, no_report
 from bankd.wire.entries import decode_configuration
 from bankd.wire.snapshot_rows import decode_blocks

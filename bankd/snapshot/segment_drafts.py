@@ -1,4 +1,4 @@
-"""Write a segment of the id index (storage/id_segment.py) in steps. It may rest between any two of them."""
+"""Write a segment of the id index (storage/history/id_segment.py) in steps. It may rest between any two of them."""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -8,10 +8,10 @@ import attrs
 
 from bankd.errors import DiskFailed
 from bankd.snapshot.jobs import Work, blocking, rest
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.id_index import filter_bits
-from bankd.storage.id_segment import Contents, Segment, SegmentUnusable, Source, encode_segment, parts_of
-from bankd.storage.pending_file import PendingFile
+from bankd.storage.files.pending_file import PendingFile
+from bankd.storage.history.id_index import filter_bits
+from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable, Source, encode_segment, parts_of
+from bankd.storage.history.store import HistoryStore
 
 T = TypeVar("T")
 

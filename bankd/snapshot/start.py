@@ -40,17 +40,17 @@ from bankd.snapshot.history import restore_newest
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.restore import Restored
 from bankd.snapshot.start_decision import Action, Decision, Found, decide_start
-from bankd.storage.damaged_log import RefillMarker, finish_setting_aside, is_set_aside, read_marker, set_log_aside
 from bankd.storage.data_dir import DataDir, Identity
-from bankd.storage.disk import Disk
-from bankd.storage.file_names import REFILL, SNAPSHOTS
-from bankd.storage.identity import restored_cluster_id
+from bankd.storage.files.disk import Disk
+from bankd.storage.files.file_names import REFILL, SNAPSHOTS
+from bankd.storage.files.identity import restored_cluster_id
+from bankd.storage.log.damaged_log import RefillMarker, finish_setting_aside, is_set_aside, read_marker, set_log_aside
+from bankd.storage.log.records import Base
+from bankd.storage.log.recovery import Recovered
+from bankd.storage.log.state_file import NewStart
+from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
-from bankd.storage.records import Base
-from bankd.storage.recovery import Recovered
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.state_file import NewStart
-from bankd.storage.wal import Wal, WalOptions
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Report, Term, no_report
 from bankd.wire.entries import decode_batch, decode_configuration, encode_batch_head, encode_configuration
 

@@ -21,8 +21,8 @@ import attrs
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
 from bankd.errors import MustRefill
-from bankd.storage.damaged_log import RefillMarker
-from bankd.storage.recovery import Recovered
+from bankd.storage.log.damaged_log import RefillMarker
+from bankd.storage.log.recovery import Recovered
 from bankd.types import LogIndex, NodeId, Term
 
 

@@ -19,12 +19,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from bankd.errors import DataDirForeign, DataDirUnusable, DiskFailed, MustJoin
-from bankd.storage.disk import Disk, DiskLock, OsDisk
-from bankd.storage.file_names import META, META_RESTORING, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
-from bankd.storage.framed_file import replace_file
-from bankd.storage.identity import Identity, encode_meta, restored_cluster_id
+from bankd.storage.files.disk import Disk, DiskLock, OsDisk
+from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
+from bankd.storage.files.framed_file import replace_file
+from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
 from bankd.storage.install_data_dir import finish_replacement, read_identity
-from bankd.storage.wal import Wal, WalOptions
+from bankd.storage.log.wal import Wal, WalOptions
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 __all__ = ["DataDir", "Identity"]

@@ -27,10 +27,21 @@ from pathlib import Path
 from typing import Final
 
 from bankd.errors import DataDirUnusable
-from bankd.storage.disk import Disk
-from bankd.storage.file_names import FORMER, HISTORY, META, META_RESTORING, NEXT, NOTHING, PEERS, REFILL, SNAPSHOTS, WAL
-from bankd.storage.framed_file import read_if_there, replace_file
-from bankd.storage.identity import (
+from bankd.storage.files.disk import Disk
+from bankd.storage.files.file_names import (
+    FORMER,
+    HISTORY,
+    META,
+    META_RESTORING,
+    NEXT,
+    NOTHING,
+    PEERS,
+    REFILL,
+    SNAPSHOTS,
+    WAL,
+)
+from bankd.storage.files.framed_file import read_if_there, replace_file
+from bankd.storage.files.identity import (
     FORMAT_WITH_HISTORY,
     META_BYTES_MAX,
     Identity,

@@ -17,9 +17,9 @@ from typing import Final
 
 from bankd.errors import DiskFailed
 from bankd.pb import storage_pb2
-from bankd.storage.disk import Disk
-from bankd.storage.file_names import PEERS
-from bankd.storage.framed_file import framed, read_framed, read_if_there, replace_file
+from bankd.storage.files.disk import Disk
+from bankd.storage.files.file_names import PEERS
+from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file
 from bankd.types import DirectoryId, NodeId, Start
 
 FORMAT_VERSION: Final = 1

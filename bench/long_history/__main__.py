@@ -22,7 +22,7 @@ import trio
 from bankd.client import BankClient
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.demo.local_cluster import LocalCluster
-from bankd.storage.file_names import HISTORY, IDS_SUFFIX, SNAPSHOTS
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, SNAPSHOTS
 from bench import page, workloads
 from bench.long_history.generated import write_backup
 from bench.long_history.load import ACCOUNTS, Bank

@@ -23,13 +23,13 @@ from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.account_table import AccountColumns, Balances
-from bankd.storage.disk import OsDisk
-from bankd.storage.history_columns import Ids, Numbers, Texts
-from bankd.storage.history_writer import HistoryWriter
-from bankd.storage.id_table import TableBuilder
-from bankd.storage.snapshot_format import SnapshotHeader
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.history.account_table import AccountColumns, Balances
+from bankd.storage.history.columns import Ids, Numbers, Texts
+from bankd.storage.history.id_table import TableBuilder
+from bankd.storage.history.writer import HistoryWriter
+from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import ClusterId, Term, TransferStatus
 from bankd.wire.entries import encode_configuration
 from bankd.wire.snapshot_rows import encode_block

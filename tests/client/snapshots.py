@@ -5,7 +5,7 @@ import zstandard
 
 from bankd.core.raft.messages import Configuration
 from bankd.status import SnapshotPart, SnapshotTaken
-from bankd.storage.snapshot_format import ZSTD_LEVEL, ChunkCodec, SnapshotHeader, encode_footer, encode_header
+from bankd.storage.snapshots.format import ZSTD_LEVEL, ChunkCodec, SnapshotHeader, encode_footer, encode_header
 from bankd.types import NodeId, Term
 from bankd.wire.entries import encode_configuration
 from bankd.wire.snapshot_rows import encode_block

@@ -14,7 +14,7 @@ from bankd.commandline.parser import Parser
 from bankd.config import load_config
 from bankd.errors import DiskFull
 from bankd.snapshot.start import open_disk
-from bankd.storage.disk import OsDisk
+from bankd.storage.files.disk import OsDisk
 from tests.config.test_faults import GOOD
 from tests.tls.certificates import Certificates, client
 

@@ -15,8 +15,8 @@ from bankd.offline.recover import (
 from bankd.snapshot.start import as_joining
 from bankd.status import MemberStatus
 from bankd.storage.data_dir import DataDir
-from bankd.storage.disk import OsDisk
-from bankd.storage.identity import Identity
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.identity import Identity
 from bankd.types import ClusterId, DirectoryId, NodeId
 from tests.offline.directories import compacted, small_history
 from tests.offline.directories import make as fill

@@ -12,8 +12,8 @@ and a disk that hangs then holds up the loop.
 import trio
 
 from bankd.errors import DiskFailed
-from bankd.storage.records import data_size
-from bankd.storage.wal import log_write
+from bankd.storage.log.records import data_size
+from bankd.storage.log.wal import log_write
 
 NS_PER_S = 1e9
 

@@ -18,7 +18,7 @@ from bankd.simulator.history.witness import examine
 from bankd.snapshot.history_reads import HistoryFiles, apply_entry
 from bankd.snapshot.restore import Restored
 from bankd.snapshot.start import open_disk
-from bankd.storage.recovery import Recovered
+from bankd.storage.log.recovery import Recovered
 from bankd.types import ROW_ID_CONFLICT, LogIndex
 from bankd.wire.entries import decode_batch
 from tests.in_process.world import ELECTION_TIMEOUT_S, PATIENCE_S

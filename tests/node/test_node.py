@@ -7,7 +7,7 @@ import trio
 
 from bankd.errors import Code, Refusal
 from bankd.node.tasks import AGE_REFRESH_S
-from bankd.storage.records import SECTOR_BYTES
+from bankd.storage.log.records import SECTOR_BYTES
 from bankd.types import Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame

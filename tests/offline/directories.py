@@ -9,12 +9,12 @@ from bankd.pb import bank_pb2, ledger_pb2
 from bankd.snapshot.history import extend_history
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.disk import OsDisk
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.records import Base
-from bankd.storage.snapshot_format import SnapshotHeader, file_name
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.wal import Wal
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.log.records import Base
+from bankd.storage.log.wal import Wal
+from bankd.storage.snapshots.format import SnapshotHeader, file_name
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.entries import decode_batch, encode_batch_head, encode_configuration, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.snapshot_rows import encode_block

@@ -15,11 +15,11 @@ from bankd.offline.force_new_cluster import Survivor, SurvivorUnusable, check_su
 from bankd.offline.verify import verify
 from bankd.snapshot.files import read_state
 from bankd.snapshot.start import open_disk
-from bankd.storage.disk import OsDisk
+from bankd.storage.files.disk import OsDisk
 from bankd.storage.install_data_dir import finish_replacement
+from bankd.storage.log.wal import Wal
 from bankd.storage.peer_starts import PeerStarts
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.wal import Wal
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Start
 from bankd.wire.entries import decode_configuration, encode_configuration
 from tests.client.fake_server import FakeBank, FakeServer

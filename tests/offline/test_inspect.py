@@ -13,7 +13,7 @@ from bankd.cli import main
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.pb import entry_pb2
-from bankd.storage.records import SECTOR_BYTES
+from bankd.storage.log.records import SECTOR_BYTES
 from tests.offline.directories import commands, configuration, make, opening, small_history, transfers, vote
 from tests.offline.test_verify import NAMES, flip, zeroed
 

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from bankd.cli import main
-from bankd.storage.records import SECTOR_BYTES
+from bankd.storage.log.records import SECTOR_BYTES
 from tests.offline.directories import compacted, make, small_history
 from tests.offline.test_snapshots import NEWER
 from tests.offline.test_verify import NAMES, flip, zeroed

@@ -20,12 +20,13 @@ from bankd.offline.verify import verify
 from bankd.simulator.world.disk import PowerLost
 from bankd.snapshot.files import open_snapshot, read_state
 from bankd.snapshot.start import cluster_id_of
-from bankd.storage.disk import OsDisk
-from bankd.storage.identity import Identity, encode_meta, restored_cluster_id
-from bankd.storage.recovery import Recovered
-from bankd.storage.snapshot_format import SnapshotDamaged, SnapshotHeader
-from bankd.storage.snapshot_store import SnapshotStore
-from bankd.storage.wal import Wal
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
+from bankd.storage.log.recovery import Recovered
+from bankd.storage.log.wal import Wal
+from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import NodeId, Starts
 from bankd.wire.entries import decode_configuration
 from tests.offline.directories import (

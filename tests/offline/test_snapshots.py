@@ -23,8 +23,8 @@ from bankd.offline.replay import Replay
 from bankd.offline.report import as_text
 from bankd.offline.snapshot_check import check_own_snapshot
 from bankd.offline.verify import verify
-from bankd.storage.records import Base
-from bankd.storage.snapshot_format import SnapshotHeader
+from bankd.storage.log.records import Base
+from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId
 from bankd.wire.entries import encode_configuration
 from tests.offline.directories import (

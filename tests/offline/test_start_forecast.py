@@ -13,13 +13,13 @@ from bankd.offline.report import as_text
 from bankd.offline.start_forecast import Outcome
 from bankd.offline.verify import verify
 from bankd.snapshot.start import cluster_id_of, open_disk
-from bankd.storage.damaged_log import UNKNOWN_REASON, RefillMarker, encode_marker, set_log_aside
-from bankd.storage.disk import OsDisk
-from bankd.storage.file_names import PEERS, REFILL
-from bankd.storage.identity import Identity
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.file_names import PEERS, REFILL
+from bankd.storage.files.identity import Identity
+from bankd.storage.log.damaged_log import UNKNOWN_REASON, RefillMarker, encode_marker, set_log_aside
+from bankd.storage.log.segment import Owner, encode_header, parse_header
+from bankd.storage.log.state_file import STATE_BYTES, Slot, encode_slot
 from bankd.storage.peer_starts import PeerStarts, encode_peers
-from bankd.storage.segment import Owner, encode_header, parse_header
-from bankd.storage.state_file import STATE_BYTES, Slot, encode_slot
 from bankd.types import Start, Starts
 from bankd.wire.entries import encode_configuration
 from tests.markers import BITS_APART

@@ -15,12 +15,12 @@ from bankd.offline.replay import Replay
 from bankd.offline.report import as_text
 from bankd.offline.verify import run, verify
 from bankd.pb import entry_pb2
-from bankd.storage.framed_file import framed
-from bankd.storage.identity import Identity, encode_meta
-from bankd.storage.lock import shared_lock
-from bankd.storage.records import SECTOR_BYTES
-from bankd.storage.state_file import inspect_state
-from bankd.storage.wal import WalOptions
+from bankd.storage.files.framed_file import framed
+from bankd.storage.files.identity import Identity, encode_meta
+from bankd.storage.files.lock import shared_lock
+from bankd.storage.log.records import SECTOR_BYTES
+from bankd.storage.log.state_file import inspect_state
+from bankd.storage.log.wal import WalOptions
 from bankd.wire.entries import decode_batch
 from tests.markers import BITS_APART
 from tests.offline.directories import commands, configuration, make, noop, opening, small_history, tiny, transfers, vote

@@ -9,12 +9,12 @@ from bankd.snapshot.history import extend_history
 from bankd.snapshot.history_reads import HistoryFiles, read_history
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.history_store import HistoryStore
+from bankd.storage.history.store import HistoryStore
 from tests.core.ledger.bank import Bank, create, said
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, compare, small  # noqa: F401
 from tests.storage.histories import new_disk
-from tests.storage.test_history_files import HIST
+from tests.storage.history.test_files import HIST
 
 
 @attrs.define(eq=False)

@@ -8,13 +8,13 @@ from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.versions import HISTORY_SINCE
 from bankd.snapshot.jobs import run_blocking
 from bankd.snapshot.manager import SnapshotManager
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.snapshots.store import SnapshotStore
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic
 from tests.snapshot.test_streams import FILE_ROWS, MEMBERS, newest
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
-from tests.storage.test_snapshot_files import CLUSTER, SNAP
+from tests.storage.snapshots.test_files import CLUSTER, SNAP
 
 
 def take(disk, ledger, version):

@@ -13,15 +13,15 @@ from bankd.errors import DiskFull
 from bankd.snapshot import indexing
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import next_step, rest, run_blocking
-from bankd.storage import id_segment
-from bankd.storage.history_format import file_name
-from bankd.storage.history_store import HistoryStore
-from bankd.storage.id_filter import BLOCK_BYTES, Filter, encode_part, named_by
-from bankd.storage.id_index import filter_bits
-from bankd.storage.id_segment import SegmentUnusable
+from bankd.storage.history import id_segment
+from bankd.storage.history.format import file_name
+from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part, named_by
+from bankd.storage.history.id_index import filter_bits
+from bankd.storage.history.id_segment import SegmentUnusable
+from bankd.storage.history.store import HistoryStore
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
-from tests.storage.test_history_files import HIST, OK, UUID7, uuid_of, write
+from tests.storage.history.test_files import HIST, OK, UUID7, uuid_of, write
 
 ROWS = 40
 
@@ -175,7 +175,7 @@ def test_a_long_merge_that_finds_no_room_leaves_nothing_and_is_tried_again(mergi
         raise DiskFull("no room")
 
     with monkeypatch.context() as patch:
-        patch.setattr("bankd.storage.pending_file.require_room", no_room)
+        patch.setattr("bankd.storage.files.pending_file.require_room", no_room)
         history.tidy()
     assert drafts(history) == []
     history.require_all_found(history.grow(4))
@@ -350,7 +350,7 @@ def test_without_room_the_index_is_in_memory_until_there_is_some(monkeypatch):
         raise DiskFull("no room")
 
     with monkeypatch.context() as patch:
-        patch.setattr("bankd.storage.pending_file.require_room", no_room)
+        patch.setattr("bankd.storage.files.pending_file.require_room", no_room)
         index = history.add().ids
         history.tidy()
     history.require_all_found(index)

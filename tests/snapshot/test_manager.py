@@ -9,13 +9,13 @@ from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkWritten, SnapshotReceived, SnapshotUnreadable
 from bankd.snapshot.jobs import run_blocking
 from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
-from bankd.storage.snapshot_format import file_name
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.snapshots.format import file_name
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.requests import ReadSnapshot
 from tests.client.snapshots import snapshot_of
 from tests.core.ledger.bank import eventful_bank
 from tests.storage.histories import new_disk
-from tests.storage.test_snapshot_files import CLUSTER, SNAP
+from tests.storage.snapshots.test_files import CLUSTER, SNAP
 
 
 class Kept:

@@ -6,8 +6,8 @@ import pytest
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.errors import MustRefill
 from bankd.snapshot.start_decision import Action, Decision, Found, decide_start
-from bankd.storage.damaged_log import RefillMarker
-from bankd.storage.recovery import Recovered
+from bankd.storage.log.damaged_log import RefillMarker
+from bankd.storage.log.recovery import Recovered
 from bankd.types import LogIndex, NodeId, Term
 
 N1 = NodeId("n1")

@@ -28,14 +28,14 @@ from bankd.snapshot.history_reads import HistoryFiles, read_history
 from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import SnapshotEvent, next_step, run_blocking
 from bankd.snapshot.manager import SnapshotManager
-from bankd.storage.disk import OsDisk
-from bankd.storage.history_reader import HistoryUnreadable
-from bankd.storage.snapshot_store import SnapshotStore
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.history.reader import HistoryUnreadable
+from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.entries import encode_configuration
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic
 from tests.storage.histories import open_data_dir
-from tests.storage.test_snapshot_files import CLUSTER
+from tests.storage.snapshots.test_files import CLUSTER
 
 FILE_ROWS = 8
 MEMBERS = encode_configuration(Configuration(frozenset({"n1"}), version=NEWEST), {"n1": "127.0.0.1:7401"})
@@ -392,7 +392,7 @@ def test_older_programs_are_refused_before_the_first_snapshot_that_lists_history
     """They know no other snapshots than .snap, and would take the log for damaged."""
     open_data_dir(tmp_path / "n1").close()
     Node(tmp_path / "n1").take(bank.ledger)
-    monkeypatch.setattr("bankd.storage.identity.FORMAT_WITH_HISTORY", 1)
+    monkeypatch.setattr("bankd.storage.files.identity.FORMAT_WITH_HISTORY", 1)
     with pytest.raises(DataDirForeign, match="has format 2, this program knows 1: start a matching bankd"):
         open_data_dir(tmp_path / "n1")
 

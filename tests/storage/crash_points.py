@@ -25,11 +25,11 @@ from bankd.core.raft.messages import HardState, SnapshotRef
 from bankd.simulator.world.disk import SimDisk, SimFile
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import begin_log_after
-from bankd.storage.records import Base
-from bankd.storage.snapshot_store import SNAPSHOTS_KEPT, SnapshotStore
-from bankd.storage.wal import Wal, WalOptions
+from bankd.storage.log.records import Base
+from bankd.storage.log.wal import Wal, WalOptions
+from bankd.storage.snapshots.store import SNAPSHOTS_KEPT, SnapshotStore
 from tests.storage.histories import IDENTITY, State, append, entry, open_data_dir
-from tests.storage.test_snapshot_files import header_of, save, stored
+from tests.storage.snapshots.test_files import header_of, save, stored
 
 DATA_DIR = Path("n1")
 TORN = tuple(part for at in (1, 20, 57, 300, 511) for part in (slice(at), slice(at, None)))

@@ -9,9 +9,9 @@ from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
 from bankd.storage.data_dir import DataDir
-from bankd.storage.identity import Identity
-from bankd.storage.records import Base
-from bankd.storage.wal import Wal, WalOptions
+from bankd.storage.files.identity import Identity
+from bankd.storage.log.records import Base
+from bankd.storage.log.wal import Wal, WalOptions
 
 IDENTITY = Identity("main", 7, "n1", 0xABCDEF)
 DIRECTORY = Path("wal")  # on a SimDisk

@@ -8,9 +8,9 @@ import pytest
 
 from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFull, LogDamaged
 from bankd.pb import entry_pb2
-from bankd.storage.disk import OsDisk
-from bankd.storage.framed_file import framed
-from bankd.storage.wal import Wal
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.framed_file import framed
+from bankd.storage.log.wal import Wal
 from tests.storage.histories import DIRECTORY, append, entry, flips_and_cuts, new_disk, open_data_dir, tiny
 
 SOURCE_ROOT = Path(__file__).parents[2]

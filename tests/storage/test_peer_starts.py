@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bankd.storage.file_names import PEERS
+from bankd.storage.files.file_names import PEERS
 from bankd.storage.peer_starts import PeerStarts
 from bankd.types import Start
 from tests.storage.crashes import every_interruption, every_power_loss

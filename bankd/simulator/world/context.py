@@ -16,9 +16,9 @@ from bankd.simulator.world.disk import Flip, SimDisk
 from bankd.simulator.world.network import Network
 from bankd.simulator.world.plan import Fault, Request
 from bankd.snapshot.start import Opened
-from bankd.storage.file_names import HISTORY
-from bankd.storage.recovery import Recovered, segment_names
-from bankd.storage.segment import first_index_of
+from bankd.storage.files.file_names import HISTORY
+from bankd.storage.log.recovery import Recovered, segment_names
+from bankd.storage.log.segment import first_index_of
 from bankd.types import DirectoryId, LogIndex, NodeId
 
 

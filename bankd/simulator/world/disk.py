@@ -112,7 +112,7 @@ class _SimLock:
 
 
 class SimDisk:
-    """A `bankd.storage.disk.Disk` for one node. All random draws come from `stream`.
+    """A `bankd.storage.files.disk.Disk` for one node. All random draws come from `stream`.
 
     Attributes for faults:
       full: operations that need space fail with DiskFull. Bytes that were written before can be overwritten.
@@ -266,7 +266,7 @@ class SimDisk:
 
         return survives
 
-    # bankd.storage.disk.Disk
+    # bankd.storage.files.disk.Disk
 
     def lock(self, directory: Path) -> _SimLock:
         try:

@@ -12,7 +12,7 @@ from bankd.core.raft.messages import Message
 from bankd.core.raft.ready import Persist
 from bankd.simulator.world.disk import SimDisk
 from bankd.snapshot.jobs import JobQueue, Work, next_step
-from bankd.storage.wal import Wal, log_write
+from bankd.storage.log.wal import Wal, log_write
 
 GROUP_WRITES_MAX: Final = 1024
 SLICE_NS: Final = 1_000_000  # to encode or restore one block of a snapshot
@@ -23,7 +23,7 @@ Later = Callable[
 
 
 class LogWriter:
-    """Group commit, as in `storage/group_commit.py`: one group at a time, in order.
+    """Group commit, as in `storage/log/group_commit.py`: one group at a time, in order.
 
     It writes a group at the beginning, and syncs when the write's time is over, so a crash in between may lose any part of it.
     The time of the sync is not known before, so the last one counts. A write without content completes immediately if no group is

@@ -44,8 +44,8 @@ from bankd.snapshot.jobs import JobQueue, SnapshotEvent
 from bankd.snapshot.manager import SnapshotManager
 from bankd.snapshot.start import Opened
 from bankd.status import Newcomer
-from bankd.storage.damaged_log import remove_marker
-from bankd.storage.file_names import HISTORY
+from bankd.storage.files.file_names import HISTORY
+from bankd.storage.log.damaged_log import remove_marker
 from bankd.types import LogIndex, NodeId
 from bankd.wire.methods import WRITES
 from bankd.wire.requests import Read, Write, decode_request

@@ -37,7 +37,7 @@ from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.judges import Judges, Violation
 from bankd.simulator.world.plan import Move, Open, Operation, Plan, ProductOptions
 from bankd.status import DigestReport, LeadershipMoved, MembershipReport
-from bankd.storage.recovery import Recovered
+from bankd.storage.log.recovery import Recovered
 from bankd.types import LINEARIZABLE, Bounded
 from bankd.wire.entries import encode_configuration
 from tests.simulator.world.clusters import NODES, A, B, S

@@ -13,8 +13,8 @@ from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.judges import Judges
 from bankd.simulator.world.plan import Crash, Fault, Limits, Partition, Plan, Rot
-from bankd.storage.file_names import SNAPSHOT_SUFFIX
-from bankd.storage.snapshot_format import file_name
+from bankd.storage.files.file_names import SNAPSHOT_SUFFIX
+from bankd.storage.snapshots.format import file_name
 from bankd.types import LogIndex, NodeId
 from tests.simulator.world.clusters import MS, N1, N3, NODES, Notes, S, plan
 

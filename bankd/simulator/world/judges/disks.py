@@ -23,7 +23,7 @@ from bankd.simulator.world.judges.logs import Logs
 from bankd.simulator.world.judges.records import ClusterRecord, DiskContent, NodeRecord
 from bankd.simulator.world.judges.refills import Refills
 from bankd.simulator.world.judges.sent_messages import SentMessages
-from bankd.storage.recovery import Recovered
+from bankd.storage.log.recovery import Recovered
 from bankd.types import LogIndex, Term
 
 

@@ -29,8 +29,8 @@ from bankd.simulator.world.random import Stream
 from bankd.snapshot.history_reads import HistoryFiles as ReadFiles
 from bankd.snapshot.history_reads import read_history
 from bankd.snapshot.jobs import run_blocking
-from bankd.storage.history_format import CONTENT_ID_BYTES, file_name
-from bankd.storage.history_store import HistoryStore
+from bankd.storage.history.format import CONTENT_ID_BYTES, file_name
+from bankd.storage.history.store import HistoryStore
 
 _DIRECTORY: Final = Path("/copies/hist")
 

@@ -32,7 +32,7 @@ from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.judges.log_records import name
 from bankd.simulator.world.judges.records import ClusterRecord, DiskContent, NodeRecord
 from bankd.simulator.world.plan import OlderCopy, Rot, Wipe
-from bankd.storage.file_names import META, PEERS, STATE
+from bankd.storage.files.file_names import META, PEERS, STATE
 from bankd.types import NodeId
 
 HARMLESS: Final = frozenset({STATE, PEERS})  # files that a node can do without if its log is whole

@@ -1,0 +1,98 @@
+"""The lock of a data directory on a real disk: one process at a time.
+
+LOCK in the directory is held with flock, so the kernel releases it when the process ends. The file holds the pid of the
+process that has it, for the error message of the next one.
+
+Commands that only read a directory share the lock, and do not change the file. A node that starts meanwhile is refused, and names the process
+that had the directory last.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from bankd.errors import DataDirLocked, DataDirUnusable
+from bankd.file_errors import explain
+from bankd.os_files import lock_file
+from bankd.storage.files.file_names import LOCK
+
+CHECK_ALL: Final = "check the path, its owner and its mode"
+
+
+class OsLock:
+    """A lock that is held. See `Disk.lock`."""
+
+    def __init__(self, directory: Path) -> None:
+        """Take the lock of `directory`, which is made if it is missing.
+
+        Raises:
+          DataDirLocked: another process has it; names its pid.
+          DataDirUnusable: the directory or the file in it cannot be made, or not be locked.
+        """
+        try:
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        except FileExistsError as error:
+            raise DataDirUnusable(
+                f"the data directory {directory} cannot be used: it is not a directory ({CHECK_ALL})"
+            ) from error
+        except OSError as error:
+            why = f"{error.strerror} ({CHECK_ALL})" if isinstance(error, PermissionError) else explain(error)
+            where = "" if error.filename == str(directory) else f"{error.filename}: "
+            raise DataDirUnusable(f"the data directory {directory} cannot be used: {where}{why}") from error
+        self._descriptor: int | None = descriptor
+        try:
+            _flock(descriptor, directory, ": stop that one, or use another directory", shared=False)
+            os.ftruncate(descriptor, 0)
+            os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        except BaseException as error:
+            self.close()
+            if isinstance(error, OSError):
+                raise _not_locked(directory, error) from error
+            raise
+
+    def close(self) -> None:
+        """Release it. May be called again."""
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+
+
+@contextmanager
+def shared_lock(directory: Path) -> Iterator[None]:
+    """Keep nodes from using the directory meanwhile. A directory without LOCK was never used, or is a copy, and needs no lock.
+
+    Raises:
+      DataDirLocked: a process has it; names its pid.
+      DataDirUnusable: the file cannot be opened, or not be locked.
+    """
+    try:
+        descriptor = os.open(directory / LOCK, os.O_RDONLY | os.O_CLOEXEC)
+    except FileNotFoundError:
+        yield
+        return
+    except OSError as error:
+        raise DataDirUnusable(f"{directory / LOCK} cannot be opened: {explain(error)}") from error
+    try:
+        _flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> None:
+    try:
+        lock_file(descriptor, shared=shared)
+    except BlockingIOError as error:
+        pid = os.pread(descriptor, 32, 0).decode(errors="replace").strip() or "unknown"
+        raise DataDirLocked(
+            f"the data directory {directory} is in use by the process with pid {pid}{advice}"
+        ) from error
+    except OSError as error:
+        raise _not_locked(directory, error) from error
+
+
+def _not_locked(directory: Path, error: OSError) -> DataDirUnusable:
+    return DataDirUnusable(f"the data directory {directory} cannot be locked: {explain(error)}")

@@ -1,0 +1,104 @@
+"""Write a file under a temporary name, and rename it when all of it is durable.
+
+What a crash leaves, by the step that it interrupts:
+
+    append       a part under the temporary name. The next start of the store removes it
+    sync         the same. Nothing reads a temporary file, however much of it is durable
+    rename       the old name, the new name, or both. The file is complete and durable under each
+    fsync_dir    the same, until it returns. Then the file is there to stay
+
+The file is synced while it grows, so that no single sync takes long: a sync of the log waits behind it. A pending file always begins empty. It
+never continues what an earlier process wrote, because after a failed sync those bytes may be readable from the page cache without ever
+reaching the disk.
+
+DiskFull does no harm to the node: abandon the file, and everything is as before. After any other DiskFailed the process ends, because the log
+is on the same disk.
+"""
+
+from pathlib import Path
+from typing import Final
+
+from bankd.errors import DiskFailed, DiskFull
+from bankd.storage.files.disk import Disk
+
+# At most so much, and one piece, is written and not synced. fdatasync of the log at the same time measured p99 0.7 ms at
+# 128 KiB, 3.6 ms at 1 MiB (see wal.py); a file that grows wants its metadata synced each time as well.
+SYNC_BYTES: Final = 256 << 10
+
+
+def require_room(disk: Disk, path: Path, size_bytes: int, reserve_bytes: int) -> None:
+    """Raise DiskFull if a file that grows by so much would leave less than the reserve: the log needs it more."""
+    if reserve_bytes and (free_bytes := disk.free_bytes(path.parent)) < size_bytes + reserve_bytes:
+        raise DiskFull(
+            f"{path}: {size_bytes} bytes more would leave less than {reserve_bytes} bytes of the {free_bytes} that are free "
+            "to the log (free some)"
+        )
+
+
+class PendingFile:
+    """One file under a temporary name. Every method raises DiskFailed, DiskFull; then only `abandon` may follow."""
+
+    def __init__(self, disk: Disk, path: Path, reserve_bytes: int = 0) -> None:
+        """Make the file, or empty the one that is there. It leaves that much room on the disk for others."""
+        self.path = path
+        self.size = 0
+        self.is_open = True  # neither published nor abandoned
+        self._disk = disk
+        self._reserve_bytes = reserve_bytes
+        self._unsynced_bytes = 0
+        self._sound = True  # nothing has failed
+        self._file = disk.create(path)
+        self._is_closed = False
+        try:
+            self._file.truncate(0)
+        except DiskFailed:
+            self.abandon()
+            raise
+
+    def append(self, data: bytes) -> None:
+        """Write at the end; make it durable if enough has gathered."""
+        self._begin_step()
+        require_room(self._disk, self.path, len(data), self._reserve_bytes)
+        self._file.pwrite(data, self.size)
+        self.size += len(data)
+        self._unsynced_bytes += len(data)
+        if self._unsynced_bytes >= SYNC_BYTES:
+            self._file.sync()
+            self._unsynced_bytes = 0
+        self._sound = True
+
+    def append_in_pieces(self, data: bytes) -> None:
+        """The same for any amount, so that no sync takes long."""
+        for begin in range(0, len(data), SYNC_BYTES):
+            self.append(data[begin : begin + SYNC_BYTES])
+
+    def publish(self, name: str) -> None:
+        """Make it durable, and then a file of that name in the same directory, durably."""
+        self._begin_step()
+        self._file.sync()
+        self._close()  # Windows renames no file that is open.
+        self._disk.rename(self.path, self.path.parent / name)
+        self._disk.fsync_dir(self.path.parent)
+        self.is_open = False
+
+    def abandon(self) -> None:
+        """Remove the file. After a failure during `publish` it may have its real name: it is whole, and stays.
+
+        Does nothing once it is published or abandoned.
+        """
+        if not self.is_open:
+            return
+        self.is_open = self._sound = False
+        self._close()
+        if self.path.name in self._disk.listdir(self.path.parent):
+            self._disk.unlink(self.path)
+
+    def _close(self) -> None:
+        if not self._is_closed:
+            self._is_closed = True
+            self._file.close()
+
+    def _begin_step(self) -> None:
+        assert self.is_open, f"{self.path.name} is closed"
+        assert self._sound, f"{self.path.name} is used after a failure"
+        self._sound = False

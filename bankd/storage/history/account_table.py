@@ -1,0 +1,93 @@
+"""Make the table by account of a history file: in which of its rows an account took part, and what it held after each.
+
+Limits: rows and account numbers have 32 bits.
+
+numpy does it in a thread, for 262,144 rows in some 0.1 s, and lets the event loop run meanwhile. `history_format` has the layout, and reads it without
+numpy.
+"""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import attrs
+import numpy as np
+import numpy.typing as npt
+
+from bankd.core.ledger.state_blocks import TransferRows
+from bankd.core.ledger.transfers import NO_ACCOUNT
+from bankd.storage.history.columns import pack_numbers_head
+from bankd.storage.history.format import PAGE_ENTRIES
+from bankd.types import TransferStatus
+
+_OK: Final = int(TransferStatus.COMMITTED_OK)
+
+Balances = npt.NDArray[np.int64]  # by account number
+
+
+@attrs.frozen
+class EncodedPage:
+    data: bytes
+    account: int  # of its first entry
+    row: int
+
+
+@attrs.define(eq=False)
+class AccountColumns:
+    """The columns of a file's rows that the table follows from."""
+
+    _sources: list[bytes] = attrs.field(factory=list)
+    _targets: list[bytes] = attrs.field(factory=list)
+    _amounts: list[bytes] = attrs.field(factory=list)
+    _statuses: list[bytes] = attrs.field(factory=list)
+
+    def add(self, rows: TransferRows) -> None:
+        self._sources.append(rows.sources.tobytes())
+        self._targets.append(rows.targets.tobytes())
+        self._amounts.append(rows.amounts.tobytes())
+        self._statuses.append(rows.statuses)
+
+    def pages(self, first_row: int, balances: Balances) -> Iterator[EncodedPage]:
+        """Return the pages of the table of rows from `first_row` on. `balances`: before the first row; afterwards they are those after the last one."""
+        accounts, entry_rows, sums = self._entries(first_row)
+        if not len(accounts):  # no transfer of the file names an account that exists
+            return iter(())
+        is_first = np.concatenate(([True], accounts[1:] != accounts[:-1]))[: len(accounts)]
+        firsts = np.flatnonzero(is_first)
+        before = np.where(firsts > 0, sums[firsts - 1], 0)
+        held = np.repeat(balances[accounts[firsts]] - before, np.diff(np.append(firsts, len(accounts))))
+        held += sums
+        lasts = np.append(firsts[1:], len(accounts)) - 1
+        balances[accounts[firsts]] = held[lasts]
+        return _cut(accounts, entry_rows, held)
+
+    def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
+        """Return the account and the row of each entry, in order, and the sum of what all entries up to it have moved.
+
+        A node has the most transfers in memory at this moment. So the arrays are few and narrow: they take some 20 MB at once.
+        """
+        sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
+        accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
+        del sides
+        places = accounts.argsort(kind="stable")[np.count_nonzero(accounts == NO_ACCOUNT) :].astype(np.uint32)
+        has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
+        moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]
+        np.negative(moved, out=moved, where=places & 1 == 0)
+        # Sums may pass 64 bits on the way. They wrap around, and the differences are right again.
+        return accounts[places], (places >> 1) + np.uint32(first_row), moved.cumsum(out=moved)
+
+
+def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[Any]) -> Iterator[EncodedPage]:
+    for begin in range(0, len(accounts), PAGE_ENTRIES):
+        part = slice(begin, begin + PAGE_ENTRIES)
+        own = accounts[part]
+        ends = np.append(np.flatnonzero(own[1:] != own[:-1]) + 1, len(own))
+        data = b"".join(map(encode_array, (own[ends - 1], ends, rows[part], held[part])))
+        yield EncodedPage(data, int(own[0]), int(rows[begin]))
+
+
+def encode_array(values: npt.NDArray[Any]) -> bytes:
+    """Return the same bytes as `history_columns.encode_numbers`."""
+    least = values.min()
+    head = pack_numbers_head(len(values), int(least), int(values.max()))
+    width = head[4]
+    return head if not width else head + (values - least).astype(f"<u{width}").tobytes()

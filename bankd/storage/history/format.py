@@ -1,0 +1,397 @@
+"""The bytes of a history file. Pure: no files.
+
+It holds recorded transfers that are next to each other in the bank's history, in blocks of 512, and a table that finds those of one
+account. It never changes, and equal transfers give equal files: on every node, in every cluster that was restored from the same bank, and
+in every later version of this program. So it contains nothing of a cluster or a node, and nothing that a library encodes.
+
+    head       magic · u32 format · u32 transfers · u64 row of the first one
+    block      of up to 512 transfers; see `encode_block`
+    ...
+    page       of the table by account; see `encode_page`
+    ...
+    directory  columns: bytes, checksums, first log indexes and first times of the blocks; bytes, checksums, first accounts and first
+               rows of the pages
+    footer     u32 bytes of the directory · u32 CRC32C of the head and the directory · magic
+
+The columns are those of history_columns.py. Rows are counted from the bank's first one. The content id is a BLAKE2b hash of all bytes.
+
+A file of requests to open an account has another magic, other blocks (`encode_requests`), no times and no table.
+
+A file is called `<number>-<content id>.rows`, or `.requests`: the number, from 0 for each kind, in decimal with 10 digits.
+"""
+
+import hashlib
+import re
+from array import array
+from collections.abc import Mapping, Sequence
+from struct import Struct
+from typing import Final
+
+import attrs
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.commands import TransferRecord
+from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
+from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
+from bankd.core.ledger.transfers import WITH_AVAILABLE, missing_accounts
+from bankd.storage.files.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
+from bankd.storage.history.columns import ColumnReader, Ids, Numbers, Texts, encode_ids, encode_numbers, encode_texts
+from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId
+
+FORMAT: Final = 1  # another one needs a new cluster version: all nodes must write the same files
+MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
+SUFFIXES: Final[Mapping[RowKind, str]] = {RowKind.TRANSFERS: HISTORY_SUFFIX, RowKind.REQUESTS: REQUESTS_SUFFIX}
+CONTENT_ID_BYTES: Final = 16
+BLOCK_BYTES_MAX: Final = 1 << 20  # with the longest ids and texts it has less than 512 KiB
+PAGE_ENTRIES: Final = 1024  # of the table by account: a page has about 10 KB
+DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
+PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
+_END_MAGIC: Final = b"HISTEND\n"
+_HEAD: Final = Struct("<8sIIQ")
+_FOOTER: Final = Struct("<II8s")
+HEAD_BYTES: Final = _HEAD.size
+FOOTER_BYTES: Final = _FOOTER.size
+
+_INVALID_ACCOUNT: Final = int(TransferStatus.COMMITTED_INVALID_ACCOUNT)
+_NAME: Final = re.compile(rf"\d{{10}}-([0-9a-f]{{32}})(?:{'|'.join(map(re.escape, SUFFIXES.values()))})", re.ASCII)
+
+
+def file_name(file: HistoryFile) -> str:
+    return f"{file.number:010}-{file.content_id.hex()}{SUFFIXES[file.kind]}"
+
+
+def content_id_in(name: str) -> bytes | None:
+    """Return the content id in a history file's name; None: no history file is called that."""
+    match = _NAME.fullmatch(name)
+    return None if match is None else bytes.fromhex(match[1])
+
+
+def content_hash() -> "hashlib.blake2b":
+    return hashlib.blake2b(digest_size=CONTENT_ID_BYTES)
+
+
+# Blocks
+
+
+def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
+    """`entries`: the runs of these rows. The first one begins with the first of them."""
+    unknown = [id_ for pair in rows.unknown_pairs for id_ in pair]
+    columns = [
+        encode_numbers(entries.first_rows),
+        encode_numbers(entries.indexes),
+        encode_numbers(entries.times),
+        encode_ids(rows.ids),
+        encode_numbers(rows.sources),
+        encode_numbers(rows.targets),
+        encode_numbers(rows.amounts),
+        encode_numbers(rows.statuses),
+        encode_numbers(rows.available),
+        encode_texts(unknown),
+        encode_numbers(list(rows.memos)),
+        encode_texts(list(rows.memos.values())),
+        encode_numbers(list(rows.references)),
+        encode_texts(list(rows.references.values())),
+        encode_numbers(list(rows.reverses)),
+        encode_ids(list(rows.reverses.values())),
+    ]
+    return b"".join(columns)
+
+
+@attrs.define(eq=False)
+class SparseColumn:
+    """Texts that few rows have."""
+
+    places: Numbers
+    texts: Texts | Ids
+
+    def get(self, row: int) -> str:
+        place = self.places.find(row)
+        return "" if place is None else self.texts[place]
+
+    def by_row(self) -> dict[int, str]:
+        return dict(zip(self.places.values(), self.texts.values(), strict=True)) if len(self.places) else {}
+
+
+@attrs.define(eq=False)
+class HistoryBlock:
+    """Transfers that are next to each other. `first_row` is the row of the first one.
+
+    The columns stay encoded, as far as single values can be read from them: most blocks are read for one transfer.
+    """
+
+    first_row: int
+    first_rows: Numbers
+    indexes: Numbers
+    times: Numbers
+    ids: Ids
+    sources: Numbers
+    targets: Numbers
+    amounts: Numbers
+    statuses: bytes
+    available: Numbers
+    unknown: Texts
+    memos: SparseColumn
+    references: SparseColumn
+    reverses: SparseColumn
+
+    def __len__(self) -> int:
+        return len(self.statuses)
+
+    def entries(self) -> EntryRows:
+        return EntryRows(*[array("Q", column.values()) for column in (self.first_rows, self.indexes, self.times)])
+
+    def rows(self) -> TransferRows:
+        unknown = [AccountId(id_) for id_ in self.unknown.values()]
+        return TransferRows(
+            ids=[TxId(id_) for id_ in self.ids.values()],
+            sources=array("I", self.sources.values()),
+            targets=array("I", self.targets.values()),
+            amounts=array("q", self.amounts.values()),
+            statuses=self.statuses,
+            available=array("q", self.available.values()),
+            unknown_pairs=list(zip(unknown[::2], unknown[1::2], strict=True)),
+            memos=self.memos.by_row(),
+            references=self.references.by_row(),
+            reverses=self.reverses.by_row(),
+        )
+
+    def run_of(self, row: int) -> int:
+        """Return which of the block's entries recorded a row."""
+        return self.first_rows.count_below(row + 1) - 1
+
+    def transfer(self, row: int) -> FiledTransfer:
+        """Return the transfer in a row. Files know accounts by number, so source and target have an id only if one of them was unknown."""
+        run = self.run_of(row)
+        row -= self.first_row
+        status, source, target = TransferStatus(self.statuses[row]), self.sources[row], self.targets[row]
+        pair = AccountId(""), AccountId("")
+        missing: tuple[AccountId, ...] = ()
+        if status == _INVALID_ACCOUNT:
+            place = 2 * _count(self.statuses[:row], _INVALID_ACCOUNT)
+            pair = AccountId(self.unknown[place]), AccountId(self.unknown[place + 1])
+            missing = missing_accounts(pair, source, target)
+        available = None
+        if status in WITH_AVAILABLE:
+            available = self.available[_count(self.statuses[:row], *WITH_AVAILABLE)]
+        record = TransferRecord(
+            tx_id=TxId(self.ids[row]),
+            source=pair[0],
+            target=pair[1],
+            amount=self.amounts[row],
+            status=status,
+            index=LogIndex(self.indexes[run]),
+            time_ns=TimeNs(self.times[run]),
+            available=available,
+            memo=self.memos.get(row),
+            reference=self.references.get(row),
+            reverses=self.reverses.get(row),
+            missing=missing,
+        )
+        return FiledTransfer(source, target, record)
+
+
+def decode_block(data: bytes, first_row: int) -> HistoryBlock:
+    """Raises ValueError: these bytes are no block that begins with this row. Its columns fit together; no other value is checked."""
+    reader = ColumnReader(data, 2 * ROWS_MAX)  # each row may have two ids of unknown accounts
+    first_rows, indexes, times = reader.numbers(), reader.numbers(), reader.numbers()
+    ids = reader.ids()
+    sources, targets, amounts = reader.numbers(), reader.numbers(), reader.numbers()
+    statuses, available = reader.small_numbers(), reader.numbers()
+    unknown = reader.texts()
+    memos = SparseColumn(reader.numbers(), reader.texts())
+    references = SparseColumn(reader.numbers(), reader.texts())
+    reverses = SparseColumn(reader.numbers(), reader.ids())
+    reader.end()
+    block = HistoryBlock(
+        first_row, first_rows, indexes, times, ids, sources, targets, amounts, statuses, available, unknown, memos, references, reverses
+    )  # fmt: skip
+    rows = len(statuses)
+    _require(0 < rows <= ROWS_MAX and {len(ids), len(sources), len(targets), len(amounts)} == {rows}, "rows")
+    _require(len(first_rows) == len(indexes) == len(times) > 0 == first_rows[0] - first_row, "runs")
+    _require(len(available) == _count(statuses, *WITH_AVAILABLE), "balances")
+    _require(len(unknown) == 2 * _count(statuses, _INVALID_ACCOUNT), "unknown accounts")
+    for column in (memos, references, reverses):
+        _require(len(column.places) == len(column.texts), "texts")
+    return block
+
+
+def encode_requests(rows: RequestRows) -> bytes:
+    numbers = map(encode_numbers, (rows.initial_balances, rows.indexes, rows.answers))
+    return b"".join([encode_ids(rows.ids), encode_ids(rows.accounts), *numbers])
+
+
+@attrs.define(eq=False)
+class RequestsBlock:
+    """Requests to open an account that are next to each other. `first_row` is the row of the first one."""
+
+    first_row: int
+    ids: Ids
+    accounts: Ids
+    initial_balances: Numbers
+    indexes: Numbers
+    answers: bytes
+
+    def __len__(self) -> int:
+        return len(self.answers)
+
+    def rows(self) -> RequestRows:
+        return RequestRows(
+            ids=[TxId(id_) for id_ in self.ids.values()],
+            accounts=[AccountId(id_) for id_ in self.accounts.values()],
+            initial_balances=array("q", self.initial_balances.values()),
+            indexes=array("Q", self.indexes.values()),
+            answers=self.answers,
+        )
+
+    def request(self, row: int) -> tuple[str, RecordedRequest]:
+        """Return the request in a row, with its id."""
+        at = row - self.first_row
+        return self.ids[at], RecordedRequest(
+            self.accounts[at], self.initial_balances[at], self.answers[at], self.indexes[at]
+        )
+
+
+def decode_requests(data: bytes, first_row: int) -> RequestsBlock:
+    """Raises ValueError: these bytes are no block of requests."""
+    reader = ColumnReader(data, ROWS_MAX)
+    block = RequestsBlock(
+        first_row, reader.ids(), reader.ids(), reader.numbers(), reader.numbers(), reader.small_numbers()
+    )
+    reader.end()
+    lengths = {len(block.ids), len(block.accounts), len(block.initial_balances), len(block.indexes)}
+    _require(0 < len(block) <= ROWS_MAX and lengths == {len(block)}, "rows")
+    return block
+
+
+def _count(statuses: bytes, *wanted: int) -> int:
+    return sum([statuses.count(status) for status in wanted])
+
+
+def _require(holds: bool, what: str) -> None:
+    if not holds:
+        raise ValueError(f"a block whose {what} do not fit together")
+
+
+# The table by account
+
+
+@attrs.frozen(eq=False)
+class AccountPage:
+    """A part of the table by account: its entries in the order of accounts, and of rows for each account. An account with more entries than
+    fit is continued on the next page."""
+
+    accounts: Numbers  # each once
+    ends: Numbers  # of each account's entries
+    rows: Numbers
+    balances: Numbers  # of the account after each row
+
+    def entries_of(self, account: int) -> range:
+        """Return the places of an account's entries."""
+        place = self.accounts.count_below(account)
+        if place == len(self.accounts) or self.accounts[place] != account:
+            return range(0)
+        return range(self.ends[place - 1] if place else 0, self.ends[place])
+
+
+def decode_page(data: bytes) -> AccountPage:
+    """Raises ValueError: these bytes are no page."""
+    reader = ColumnReader(data, PAGE_ENTRIES)
+    page = AccountPage(reader.numbers(), reader.numbers(), reader.numbers(), reader.numbers())
+    reader.end()
+    if not len(page.accounts) == len(page.ends) > 0 < len(page.rows) == len(page.balances) == page.ends[-1]:
+        raise ValueError("a page of the table by account whose columns do not fit together")
+    return page
+
+
+# Head, directory and footer
+
+
+@attrs.frozen(eq=False)
+class Parts:
+    """Where the blocks, or the pages of the table, begin, and their checksums. `keys` and `more_keys` belong to the first row, or the first entry,
+    of each: log indexes and times, or accounts and rows."""
+
+    begins: Sequence[int]  # and at last where they end
+    crcs: Sequence[int]
+    keys: Sequence[int]
+    more_keys: Sequence[int]
+
+    def __len__(self) -> int:
+        return len(self.crcs)
+
+
+@attrs.define(eq=False)
+class PartsBuilder:
+    sizes: list[int] = attrs.field(factory=list)
+    crcs: list[int] = attrs.field(factory=list)
+    keys: list[int] = attrs.field(factory=list)
+    more_keys: list[int] = attrs.field(factory=list)
+
+    def add(self, data: bytes, key: int, more_key: int) -> None:
+        self.sizes.append(len(data))
+        self.crcs.append(crc32c(data))
+        self.keys.append(key)
+        self.more_keys.append(more_key)
+
+    def encode(self) -> bytes:
+        return b"".join(map(encode_numbers, (self.sizes, self.crcs, self.keys, self.more_keys)))
+
+
+@attrs.frozen(eq=False)
+class Directory:
+    kind: RowKind
+    first_row: int
+    rows: int
+    blocks: Parts
+    pages: Parts
+
+
+def encode_head(kind: RowKind, first_row: int, rows: int) -> bytes:
+    return _HEAD.pack(MAGICS[kind], FORMAT, rows, first_row)
+
+
+def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder) -> bytes:
+    """Return the directory and the footer."""
+    directory = blocks.encode() + pages.encode()
+    return directory + _FOOTER.pack(len(directory), crc32c(directory, crc32c(head)), _END_MAGIC)
+
+
+def directory_bytes(footer: bytes) -> int | None:
+    """Return how many bytes the directory before this footer has; None: it is not the footer of a history file."""
+    if len(footer) != FOOTER_BYTES:
+        return None
+    size, _, magic = _FOOTER.unpack(footer)
+    return int(size) if magic == _END_MAGIC and size <= DIRECTORY_BYTES_MAX else None
+
+
+def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: int) -> Directory:
+    """Return what a file of `size_bytes` holds, and where.
+
+    Raises ValueError: it is damaged, or of a format that this program does not know.
+    """
+    _, crc, _ = _FOOTER.unpack(footer)
+    if len(head) != HEAD_BYTES or crc32c(directory, crc32c(head)) != crc:
+        raise ValueError("a directory with a right checksum")
+    magic, format_, rows, first_row = _HEAD.unpack(head)
+    kind = next((kind for kind in RowKind if MAGICS[kind] == magic), None)
+    if kind is None or format_ != FORMAT:
+        raise ValueError(f"a history file of format {FORMAT}, not {format_}")
+    reader = ColumnReader(directory, PARTS_MAX)
+    blocks = _parts(reader, HEAD_BYTES)
+    pages = _parts(reader, blocks.begins[-1])
+    reader.end()
+    if pages.begins[-1] + len(directory) + FOOTER_BYTES != size_bytes or len(blocks) != -(-rows // ROWS_MAX):
+        raise ValueError("a directory that fits its file")
+    return Directory(kind, first_row, rows, blocks, pages)
+
+
+def _parts(reader: ColumnReader, begin: int) -> Parts:
+    sizes, crcs, keys, more_keys = (reader.numbers().values() for _ in range(4))
+    if not len(sizes) == len(crcs) == len(keys) == len(more_keys):
+        raise ValueError("a directory whose columns are equally long")
+    if sizes and max(sizes) > BLOCK_BYTES_MAX:
+        raise ValueError(f"parts of at most {BLOCK_BYTES_MAX} bytes")
+    begins = array("Q", [begin])
+    for size in sizes:
+        begins.append(begins[-1] + size)
+    return Parts(begins, crcs, keys, more_keys)

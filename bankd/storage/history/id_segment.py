@@ -1,0 +1,281 @@
+"""A segment of the id index: the table of some history files (id_table.py) in a file of its own, with a Bloom filter (id_filter.py).
+
+Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their highest bits, and a look-up reads
+one bucket of 3 to 6 KB. A segment is written part by part, and each part has its piece of the filter. So a merge takes the memory of one part,
+however large the segment is.
+
+    part       up to 128 buckets · their piece of the filter
+    ...
+    directory  `_HEAD` · content id (16 bytes) and u64 size of each history file · u64 end of each bucket and piece · u32 CRC32C of each
+    footer     u32 bytes of the directory · u32 its CRC32C
+
+    bucket     u32 how many reversals · their records · the records of ids
+
+A segment is never sent to other nodes, and can be deleted: then it is made again. It holds nothing of a cluster, so a restored node can copy it.
+Its file is called `<first file>-<last file><suffix of these files>.ids`.
+"""
+
+import re
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from itertools import pairwise
+from struct import Struct
+from typing import Any, Final, Protocol
+
+import attrs
+import numpy as np
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.filed import HistoryFile, RowKind
+from bankd.errors import DiskFailed
+from bankd.storage.files.file_names import IDS_SUFFIX
+from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES
+from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
+from bankd.storage.history.id_table import ID, REVERSAL, UUID_LETTERS, Table, edges
+
+FORMAT: Final = 8  # another number: a file of another build, which is made again
+BUCKET_RECORDS_MIN: Final = 256
+# The allocator does not keep the arrays of larger parts, and a merge would spend its time on page faults.
+PART_BUCKETS: Final = 128
+
+# format, files, first row, end row, records, buckets, blocks of the filter, the greatest UUIDv7 (zeros: none)
+_HEAD: Final = Struct(f"<2I3Q2I{UUID_LETTERS}s")
+_FILE: Final = Struct(f"<{CONTENT_ID_BYTES}sQ")
+_FOOTER: Final = Struct("<II")
+_COUNT: Final = Struct("<I")
+_ID: Final = Struct("<8xI")
+_REVERSAL: Final = Struct("<16xIq")
+
+
+class SegmentUnusable(Exception):
+    """A segment is damaged, of another build, or cannot be read. The history files have all that it had."""
+
+
+class OpenFile(Protocol):
+    def pread(self, size: int, offset: int) -> bytes: ...
+    def read_ahead(self, size: int, offset: int) -> None: ...
+    def size(self) -> int: ...
+    def close(self) -> None: ...
+
+
+@attrs.frozen(eq=False)
+class BytesFile:
+    """A segment for which the disk has no room."""
+
+    data: bytes
+
+    def pread(self, size: int, offset: int) -> bytes:
+        return self.data[offset : offset + size]
+
+    def read_ahead(self, size: int, offset: int) -> None:
+        """All of it is in memory."""
+
+    def size(self) -> int:
+        return len(self.data)
+
+    def close(self) -> None:
+        """Nothing is open."""
+
+
+@attrs.frozen
+class Contents:
+    """What a segment has the ids of. `greatest`: of all that have the form of a UUIDv7."""
+
+    files: tuple[HistoryFile, ...]
+    first_row: int
+    end_row: int
+    records: int
+    greatest: str
+
+    @classmethod
+    def joined(cls, following: Sequence["Contents"]) -> "Contents":
+        return cls(
+            tuple([file for one in following for file in one.files]),
+            following[0].first_row,
+            following[-1].end_row,
+            sum(one.records for one in following),
+            max(one.greatest for one in following),
+        )
+
+    @property
+    def name(self) -> str:
+        first, last = self.files[0], self.files[-1]
+        return f"{first.number:010}-{last.number:010}{SUFFIXES[first.kind]}{IDS_SUFFIX}"
+
+
+def names_from(file: HistoryFile, names: Sequence[str]) -> list[str]:
+    """Return the names of segments that begin with this file, that of the longest one first."""
+    name = re.compile(rf"{file.number:010}-\d{{10}}{re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
+    return sorted(filter(name.fullmatch, names), reverse=True)
+
+
+class Source(Protocol):
+    """`Table` or `Segment`."""
+
+    def part(self, number: int, parts: int) -> Table: ...
+
+
+def parts_of(records: int) -> int:
+    """Return into how many parts so many records are cut: a power of two."""
+    return max(1, _buckets_of(records) // PART_BUCKETS)
+
+
+def _buckets_of(records: int) -> int:
+    return 1 << max(1, records // BUCKET_RECORDS_MIN).bit_length() - 1
+
+
+def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: int) -> Iterator[bytes]:
+    """Merge tables into the bytes of a segment, a part in each step. `filter_bits`: for each record. Raises SegmentUnusable, for a source."""
+    buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
+    filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
+    sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
+    for number in range(parts):
+        table = Table.merged([source.part(number, parts) for source in sources])
+        blocks = _encode_buckets(table, number * buckets // parts, buckets // parts, buckets)
+        blocks.append(encode_part(table.hashes(), number, parts, filter_blocks))
+        sizes.extend(map(len, blocks))
+        crcs.extend(map(crc32c, blocks))
+        yield b"".join(blocks)
+    greatest = contents.greatest.encode()
+    assert len(greatest) in (0, UUID_LETTERS), f"{greatest!r} does not fit, and all newer ids would count as new"
+    rows = contents.first_row, contents.end_row
+    directory = b"".join([
+        _HEAD.pack(FORMAT, len(contents.files), *rows, contents.records, buckets, filter_blocks, greatest),
+        *[_FILE.pack(file.content_id, file.size_bytes) for file in contents.files],
+        np.cumsum(sizes, dtype=np.uint64).astype("<u8").tobytes(),
+        np.array(crcs, "<u4").tobytes(),
+    ])  # fmt: skip
+    yield directory + _FOOTER.pack(len(directory), crc32c(directory))
+
+
+def _encode_buckets(table: Table, first: int, count: int, buckets: int) -> list[bytes]:
+    ids, reversals = table.ids.tobytes(), table.reversals.tobytes()
+    id_edges, reversal_edges = (edges(records, first, count, buckets) for records in (table.ids, table.reversals))
+    return [
+        _COUNT.pack(behind - first)
+        + reversals[first * REVERSAL.itemsize : behind * REVERSAL.itemsize]
+        + ids[begin * ID.itemsize : end * ID.itemsize]
+        for (begin, end), (first, behind) in zip(pairwise(id_edges), pairwise(reversal_edges), strict=True)
+    ]
+
+
+class Segment:
+    """One segment. Its file is open only while it is read. Every method that reads raises SegmentUnusable, and sets `has_failed`.
+
+    `filter` None: it is not loaded, and every id may be here.
+    """
+
+    def __init__(self, open_file: Callable[[], OpenFile], kind: RowKind, first_number: int) -> None:
+        """Read the directory. The segment begins with the history file of this kind and number."""
+        self.filter: Filter | None = None
+        self.has_failed = False
+        self._open_file = open_file
+        self._name = f"the segment from history file {first_number} on"
+        with self._opened() as file:
+            directory = _read_directory(file)
+        found_format, count, first_row, end_row, records, self._buckets, self._filter_blocks, greatest = (
+            _HEAD.unpack_from(directory)
+        )
+        if found_format != FORMAT:
+            raise SegmentUnusable(f"{self._name} has format {found_format}, not {FORMAT}")
+        at = _HEAD.size + count * _FILE.size
+        listed = enumerate(_FILE.iter_unpack(directory[_HEAD.size : at]), first_number)
+        files = tuple([HistoryFile(content_id, size, number, kind) for number, (content_id, size) in listed])
+        self.contents: Final = Contents(files, first_row, end_row, records, greatest.rstrip(b"\0").decode())
+        self._name = self.contents.name
+        self._part_buckets = min(self._buckets, PART_BUCKETS)
+        blocks = self._buckets + self._buckets // self._part_buckets
+        self._ends = np.frombuffer(directory, "<u8", blocks, at)
+        self._crcs = np.frombuffer(directory, "<u4", blocks, at + 8 * blocks)
+
+    def load_filter(self) -> None:
+        filter_, at = Filter(self._filter_blocks), 0
+        with self._opened() as file:
+            for number in range(self._part_buckets, len(self._ends), self._part_buckets + 1):
+                [piece] = self._read(file, number, number + 1)
+                filter_.data[at : at + len(piece)] = piece
+                at += len(piece)
+        self.filter = filter_
+
+    def read_ahead(self, long_hashes: Sequence[bytes]) -> None:
+        """Have the disk fetch at the same time all that `find` will read one after the other."""
+        with self._opened() as file:
+            for number in map(self._block_with, long_hashes):
+                begin = self._begin_of(number)
+                file.read_ahead(int(self._ends[number]) - begin, begin)
+
+    def find(self, long_hashes: Sequence[bytes]) -> list[tuple[list[int], list[tuple[int, int]]]]:
+        """Return for each hash the rows that may have its id, and the rows and amounts of the reversals of that id."""
+        found = []
+        with self._opened() as file:
+            for hash_ in long_hashes:
+                number = self._block_with(hash_)
+                reversals, ids = _split(self._read(file, number, number + 1)[0])
+                found.append(([row for (row,) in _records(ids, hash_[:8], _ID)], _records(reversals, hash_, _REVERSAL)))
+        return found
+
+    def part(self, number: int, parts: int) -> Table:
+        """Read the records in one of so many equal ranges of hashes. `parts` is a power of two."""
+        first, last = number * self._buckets // parts, ((number + 1) * self._buckets - 1) // parts
+        with self._opened() as file:
+            blocks = self._read(file, self._block_of(first), self._block_of(last) + 1)
+        buckets = [_split(blocks[self._block_of(one) - self._block_of(first)]) for one in range(first, last + 1)]
+        reversals, ids = (b"".join(column) for column in zip(*buckets, strict=True))
+        table = Table(np.frombuffer(ids, ID), np.frombuffer(reversals, REVERSAL))
+        return table if parts <= self._buckets else table.part(number, parts)
+
+    def _block_of(self, bucket: int) -> int:
+        return bucket + bucket // self._part_buckets
+
+    def _block_with(self, long_hash: bytes) -> int:
+        return self._block_of(int.from_bytes(long_hash[:8], "little") * self._buckets >> 64)
+
+    def _begin_of(self, block: int) -> int:
+        return int(self._ends[block - 1]) if block else 0
+
+    def _read(self, file: OpenFile, first: int, behind: int) -> list[bytes]:
+        """Read buckets and pieces of the filter that follow each other. Raises ValueError: one is damaged."""
+        begin = self._begin_of(first)
+        ends = self._ends[first:behind].tolist()
+        data = file.pread(ends[-1] - begin, begin)
+        blocks = [data[low - begin : high - begin] for low, high in pairwise([begin, *ends])]
+        if len(data) != ends[-1] - begin or [*map(crc32c, blocks)] != self._crcs[first:behind].tolist():
+            raise ValueError(f"a wrong checksum in bytes {begin} to {ends[-1]}")
+        return blocks
+
+    @contextmanager
+    def _opened(self) -> Iterator[OpenFile]:
+        try:
+            with closing(self._open_file()) as file:
+                yield file
+        except (DiskFailed, ValueError) as error:
+            self.has_failed = True
+            raise SegmentUnusable(f"{self._name}: {error}") from error
+
+
+def _read_directory(file: OpenFile) -> bytes:
+    """Raises ValueError: it is damaged."""
+    end = file.size() - _FOOTER.size
+    footer = file.pread(_FOOTER.size, max(end, 0))
+    size, crc = _FOOTER.unpack(footer) if len(footer) == _FOOTER.size else (0, 0)
+    directory = file.pread(size, end - size) if _HEAD.size <= size <= end else b""
+    if not directory or crc32c(directory) != crc:
+        raise ValueError("no directory with a right checksum")
+    return directory
+
+
+def _split(bucket: bytes) -> tuple[bytes, bytes]:
+    """Return the records of reversals, and those of ids."""
+    end = _COUNT.size + _COUNT.unpack_from(bucket)[0] * REVERSAL.itemsize
+    return bucket[_COUNT.size : end], bucket[end:]
+
+
+def _records(data: bytes, key: bytes, record: Struct) -> list[Any]:
+    """Return the values of the records that begin with these bytes."""
+    found, at = [], data.find(key)
+    while at >= 0:
+        if at % record.size == 0:
+            found.append(record.unpack_from(data, at))
+        at = data.find(key, at + 1)
+    return found

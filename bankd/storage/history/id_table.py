@@ -1,0 +1,133 @@
+"""The ids of history files as a table that is sorted by hash, in memory: what a segment of the id index is made from (id_segment.py).
+
+An id is known by a 64-bit hash, and its record names its row. So the table never misses an id, and names a wrong row once in 2**64 / rows.
+
+A reversal that took effect has a second record under the id that it reverses, with its amount. So the ledger learns what was returned of a transfer
+without reading its reversals, of which there may be a hundred. Here equal hashes would move money, and differently on nodes with other rows in
+memory. So these hashes have 128 bits.
+
+numpy sorts and merges, in a thread: it lets the event loop run meanwhile, and a plain Python thread stopped it for seconds.
+
+Limits: the hash has no secret. Clients could make ids with equal short hashes, after some billion tries for each pair. That costs a look at the
+disk, and no id is ever confused with another one.
+"""
+
+from collections.abc import Sequence
+from hashlib import blake2s
+from typing import Final
+
+import attrs
+import numpy as np
+import numpy.typing as npt
+
+from bankd.core.ledger.state_blocks import TransferRows
+from bankd.storage.history.id_filter import Hashes
+from bankd.types import TransferStatus
+
+HASH_BYTES: Final = 16  # of a long hash; its first half is the short one
+ID: Final = np.dtype([("hash", "<u8"), ("row", "<u4")])
+REVERSAL: Final = np.dtype([("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")])
+UUID_LETTERS: Final = 36
+_HASHER: Final = blake2s(digest_size=HASH_BYTES)
+_OK: Final = int(TransferStatus.COMMITTED_OK)
+
+Records = npt.NDArray[np.void]
+
+
+def hash_ids(ids: Sequence[str]) -> bytes:
+    """Return the long hashes of ids, joined. They may be any strings, also such as UTF-8 cannot express (K14)."""
+    hashes = []
+    for id_ in ids:
+        hasher = _HASHER.copy()  # a new one takes a third longer
+        hasher.update(id_.encode("utf-8", "surrogatepass"))
+        hashes.append(hasher.digest())
+    return b"".join(hashes)
+
+
+def short_hashes(long_hashes: bytes) -> Hashes:
+    return np.frombuffer(long_hashes, "<u8")[::2]
+
+
+def all_rise(ids: Sequence[str]) -> bool:
+    """Whether all ids have the form of a UUIDv7, which rises with time. Others may look like it: what counts is that equal ids give equal answers,
+    and that each has 36 bytes."""
+    joined = "".join(ids)
+    return set(map(len, ids)) == {UUID_LETTERS} and joined[14::UUID_LETTERS] == "7" * len(ids) and joined.isascii()
+
+
+@attrs.frozen(eq=False)
+class Table:
+    """Records of ids and of reversals, each sorted by hash."""
+
+    ids: Records
+    reversals: Records
+
+    @classmethod
+    def merged(cls, tables: Sequence["Table"]) -> "Table":
+        if len(tables) == 1:
+            return tables[0]
+        ids, reversals = [table.ids for table in tables], [table.reversals for table in tables]
+        return cls(_sorted(_joined(ids)), _sorted(_joined(reversals)))
+
+    def part(self, number: int, parts: int) -> "Table":
+        """Return the records in one of so many equal ranges of hashes. `parts` is a power of two."""
+        ids, reversals = (edges(records, number, 1, parts) for records in (self.ids, self.reversals))
+        return Table(self.ids[slice(*ids)], self.reversals[slice(*reversals)])
+
+    def hashes(self) -> Hashes:
+        return np.concatenate((self.ids["hash"], self.reversals["hash"]))
+
+
+def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
+    """Cut all hashes into so many equal `ranges`. Return where `count` of them begin among the records, from range `first` on, and where the last ends."""
+    size = 2**64 // ranges
+    lasts = [number * size - 1 for number in range(max(first, 1), first + count + 1)]
+    found: list[int] = records["hash"].searchsorted(np.array(lasts, np.uint64), "right").tolist()
+    return found if first else [0, *found]
+
+
+def _joined(columns: Sequence[Records]) -> Records:
+    """As bytes: numpy would copy field by field."""
+    return np.concatenate([records.view(np.uint8) for records in columns]).view(columns[0].dtype)
+
+
+def _sorted(records: Records) -> Records:
+    return records.take(records["hash"].argsort(kind="stable"))
+
+
+@attrs.define(eq=False)
+class TableBuilder:
+    """Collects the ids of one history file, block by block. `greatest`: of those that rise, and of those that they reverse."""
+
+    first_row: int
+    end_row: int = attrs.field(init=False, default=attrs.Factory(lambda own: own.first_row, takes_self=True))
+    greatest: str = attrs.field(init=False, default="")
+    _hashes: list[bytes] = attrs.field(init=False, factory=list)  # short ones
+    _originals: list[bytes] = attrs.field(init=False, factory=list)  # long hashes
+    _reversal_rows: list[int] = attrs.field(init=False, factory=list)
+    _amounts: list[int] = attrs.field(init=False, factory=list)
+
+    def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
+        """Add the ids of the next rows. 512 take some 0.5 ms. `rows`: all of them, if they may be reversals."""
+        self._hashes.append(short_hashes(self._hash(ids)).tobytes())
+        if rows is not None and rows.reverses:
+            places = [place for place in rows.reverses if rows.statuses[place] == _OK]
+            self._originals.append(self._hash([rows.reverses[place] for place in places]))
+            self._reversal_rows += [self.end_row + place for place in places]
+            self._amounts += [rows.amounts[place] for place in places]
+        self.end_row += len(ids)
+
+    def _hash(self, ids: Sequence[str]) -> bytes:
+        rising = ids if all_rise(ids) else [id_ for id_ in ids if id_[14:15] == "7" and all_rise((id_,))]
+        self.greatest = max(self.greatest, max(rising, default=""))
+        return hash_ids(ids)
+
+    def table(self) -> Table:
+        """Sort; some 30 ms for a file."""
+        ids = np.empty(self.end_row - self.first_row, ID)
+        ids["hash"] = np.frombuffer(b"".join(self._hashes), "<u8")
+        ids["row"] = np.arange(self.first_row, self.end_row)
+        reversals, halves = np.empty(len(self._amounts), REVERSAL), np.frombuffer(b"".join(self._originals), "<u8")
+        reversals["hash"], reversals["second_half"] = halves[::2], halves[1::2]
+        reversals["row"], reversals["amount"] = self._reversal_rows, self._amounts
+        return Table(_sorted(ids), _sorted(reversals))

@@ -1,0 +1,190 @@
+"""Read one history file: single rows, the transfers of an account, or all of it.
+
+Each part is checked when it is read. A wrong checksum is `SnapshotDamaged`, like any other damage of what snapshots consist of. If the bytes cannot be
+read, that is no damage yet, but `HistoryUnreadable`. The directory is kept in memory: 40 KB for 262,144 transfers.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.state_blocks import ROWS_MAX
+from bankd.errors import DiskFailed
+from bankd.storage.files.damage import damaged
+from bankd.storage.files.disk import Readable
+from bankd.storage.history.format import (
+    FOOTER_BYTES,
+    HEAD_BYTES,
+    HistoryBlock,
+    Parts,
+    RequestsBlock,
+    content_hash,
+    decode_block,
+    decode_directory,
+    decode_page,
+    decode_requests,
+    directory_bytes,
+)
+
+T = TypeVar("T")
+
+_PIECE_BYTES: Final = 1 << 20
+
+
+class HistoryUnreadable(DiskFailed):
+    """A history file cannot be read. It may be sound: perhaps the process has too many open files."""
+
+    def __init__(self, path: Path, why: DiskFailed) -> None:
+        super().__init__(str(why))
+        self.path = path
+
+
+class SizedFile(Readable, Protocol):
+    def size(self) -> int: ...
+
+
+class HistoryReader:
+    """One file. May be used by several threads. Every method that reads raises SnapshotDamaged and HistoryUnreadable."""
+
+    def __init__(self, path: Path, file: SizedFile) -> None:
+        """Read the directory.
+
+        Raises SnapshotDamaged: it is no history file, or its directory is damaged.
+        """
+        self.path = path
+        self._file = file
+        try:
+            self._size = size = file.size()
+        except DiskFailed as error:
+            raise HistoryUnreadable(path, error) from error
+        end = size - FOOTER_BYTES
+        footer = self.pread(FOOTER_BYTES, max(end, 0))
+        directory_size = directory_bytes(footer)
+        if directory_size is None or directory_size > end - HEAD_BYTES:
+            raise damaged(path, max(end, 0), "the footer of a history file")
+        head, directory = self.pread(HEAD_BYTES, 0), self.pread(directory_size, end - directory_size)
+        try:
+            self._directory = decode_directory(head, directory, footer, size)
+        except ValueError as error:
+            raise damaged(path, end - directory_size, str(error)) from error
+
+    @property
+    def first_row(self) -> int:
+        return self._directory.first_row
+
+    @property
+    def end_row(self) -> int:
+        """The row after the last one."""
+        return self._directory.first_row + self._directory.rows
+
+    @property
+    def first_time_ns(self) -> int:
+        return self._directory.blocks.more_keys[0]
+
+    @property
+    def first_index(self) -> int:
+        return self._directory.blocks.keys[0]
+
+    def block(self, row: int) -> HistoryBlock:
+        """Return the block of transfers that has this row."""
+        return self._blocks(row, 1, decode_block)[0]
+
+    def requests_block(self, row: int) -> RequestsBlock:
+        """The same in a file of requests."""
+        return self._blocks(row, 1, decode_requests)[0]
+
+    def blocks(self) -> Iterator[HistoryBlock]:
+        """Give all blocks of transfers in order."""
+        for row in range(self.first_row, self.end_row, ROWS_MAX):
+            yield self.block(row)
+
+    def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:
+        """Return up to so many blocks of either kind, from the one that has this row on. They take one read."""
+        if self._directory.kind is RowKind.REQUESTS:
+            return self._blocks(row, count, decode_requests)
+        return self._blocks(row, count, decode_block)
+
+    def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
+        parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
+        numbers = range(first, min(first + count, len(parts)))
+        return self._parts(parts, numbers, lambda data, number: decode(data, self.first_row + number * ROWS_MAX))
+
+    def first_row_at(self, time_ns: int) -> int:
+        """Return the first row that was recorded at this time or later, or the row after the last one."""
+        number = bisect_left(self._directory.blocks.more_keys, time_ns)
+        return self._row_in(number, lambda block: block.times.count_below(time_ns))
+
+    def first_row_behind(self, index: int) -> int:
+        """Return the first row that was recorded after this log index, or the row after the last one."""
+        number = bisect_right(self._directory.blocks.keys, index)
+        return self._row_in(number, lambda block: block.indexes.count_below(index + 1))
+
+    def _row_in(self, number: int, find_run: Callable[[HistoryBlock], int]) -> int:
+        """`number`: of the first block that begins behind what is looked for. So the row is there, or in the block before."""
+        row = min(self.first_row + number * ROWS_MAX, self.end_row)
+        if number:
+            block = self.block(row - 1)
+            run = find_run(block)
+            return block.first_rows[run] if run < len(block.first_rows) else row
+        return row
+
+    def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
+        """Yield the rows of an account from `begin` on and before `end`, each with its balance after that."""
+        firsts = self._directory.pages
+        keys = _Pairs(firsts)
+        first = max(bisect_right(keys, (account, begin)) - 1, 0)
+        behind = bisect_left(keys, (account, end))
+        numbers = range(first, behind)
+        for number in reversed(numbers) if newest_first else numbers:
+            [page] = self._parts(firsts, range(number, number + 1), lambda data, _: decode_page(data))
+            places = page.entries_of(account)
+            for place in reversed(places) if newest_first else places:
+                if begin <= page.rows[place] < end:
+                    yield page.rows[place], page.balances[place]
+
+    def content_id(self) -> Iterator[bytes | None]:
+        """Read all bytes, one piece in each step, and give the content id at last."""
+        found = content_hash()
+        for offset in range(0, self._size, _PIECE_BYTES):
+            found.update(self.pread(_PIECE_BYTES, offset))
+            yield None
+        yield found.digest()
+
+    def pread(self, size: int, offset: int) -> bytes:
+        """Return raw bytes, not verified."""
+        try:
+            return self._file.pread(size, offset)
+        except DiskFailed as error:
+            raise HistoryUnreadable(self.path, error) from error
+
+    def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
+        """Read parts that follow each other. `decode` gets the bytes and the number of each."""
+        offset, decoded = parts.begins[numbers.start], list[T]()
+        joined = self.pread(parts.begins[numbers.stop] - offset, offset)
+        for number in numbers:
+            begin, end = parts.begins[number], parts.begins[number + 1]
+            data = joined[begin - offset : end - offset]
+            if len(data) != end - begin or crc32c(data) != parts.crcs[number]:
+                raise damaged(self.path, begin, f"{end - begin} bytes with checksum {parts.crcs[number]:08x}")
+            try:
+                decoded.append(decode(data, number))
+            except ValueError as error:
+                raise damaged(self.path, begin, f"what its program wrote, not {error}") from error
+        return decoded
+
+
+class _Pairs:
+    """The first account and row of each page, for bisection."""
+
+    def __init__(self, pages: Parts) -> None:
+        self._pages = pages
+
+    def __len__(self) -> int:
+        return len(self._pages)
+
+    def __getitem__(self, number: int) -> tuple[int, int]:
+        return self._pages.keys[number], self._pages.more_keys[number]

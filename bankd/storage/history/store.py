@@ -1,0 +1,243 @@
+"""The history files of one node: `hist/`.
+
+A file is complete and durable once it has its name, and never changes. Its name has a hash of its content, so a node that makes a file again, or
+receives it from a leader, gets the same one. The new copy replaces the old one.
+
+A file is open only while it is read. So any number of them takes no descriptors, and what is read is always what has the name now.
+
+A file is deleted when no kept snapshot lists it, and none in progress needs it. If a follower finds damage in one while it restores the leader's
+snapshot, it renames that file (`DAMAGED_SUFFIX`), so that the leader sends it again.
+
+The segments of the id index are in the same folder (id_segment.py). Only this node uses them, and snapshot/indexing.py says which ones it needs.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.errors import DiskFailed
+from bankd.storage.files.damage import damaged
+from bankd.storage.files.disk import Disk, DiskFile, Readable
+from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, TEMPORARY_SUFFIX
+from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
+from bankd.storage.history.format import content_hash, content_id_in, file_name
+from bankd.storage.history.reader import HistoryReader
+
+ID_BYTES: Final = 15  # in the index
+ROW_BYTES: Final = 55 + ID_BYTES  # of a transfer without texts
+
+
+class HistoryStore:
+    """Owned by one thread at a time. Every method raises DiskFailed."""
+
+    def __init__(self, disk: Disk, directory: Path, reserve_bytes: int = 0) -> None:
+        """List what is there, and remove unfinished files. Nothing is made before the first file is."""
+        self.directory = directory
+        self._disk = disk
+        self._reserve_bytes = reserve_bytes
+        self._sizes: dict[str, int] = {}  # of the files that are there
+        self._readers: dict[str, HistoryReader] = {}  # each has the file's directory in memory
+        self._checked: set[str] = set()  # read as a whole since the process began
+        self._unlisted: set[str] = set()  # written since then, and in no snapshot yet
+        if directory.name not in disk.listdir(directory.parent):
+            return
+        disk.fsync_dir(directory.parent)  # the process that made the names may have been killed before this
+        disk.fsync_dir(directory)
+        for name in disk.listdir(directory):
+            if name.endswith(TEMPORARY_SUFFIX):
+                disk.unlink(directory / name)
+            elif content_id_in(name) is not None:
+                file = disk.open(directory / name)
+                self._sizes[name] = file.size()
+                file.close()
+
+    @property
+    def size_bytes(self) -> int:
+        """The room that history files take, without their ids."""
+        return sum(self._sizes.values())
+
+    def has(self, file: HistoryFile) -> bool:
+        return self._sizes.get(file_name(file)) == file.size_bytes
+
+    def create(self, name: str) -> PendingFile:
+        """Begin a file under a temporary name; `publish` it as `name`, or call `add` for a history file."""
+        if self.directory.name not in self._disk.listdir(self.directory.parent):
+            self._disk.mkdir(self.directory)
+            self._disk.fsync_dir(self.directory.parent)
+        return PendingFile(self._disk, self.directory / f"{name}{TEMPORARY_SUFFIX}", self._reserve_bytes)
+
+    def add(self, draft: PendingFile, file: HistoryFile) -> None:
+        """Make a complete file durable under its name. It replaces the one that is there, which may be damaged."""
+        name = file_name(file)
+        self._forget(name)
+        draft.publish(name)
+        self._sizes[name] = draft.size
+        self._unlisted.add(name)
+
+    def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
+        """Raise DiskFull unless the files of so many more transfers fit, and leave what the node needs to take writes."""
+        written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
+        self.require_room_for(max(0, ROW_BYTES * rows - written))
+
+    def require_room_for(self, size_bytes: int) -> None:
+        """The same for so many bytes."""
+        require_room(self._disk, self.directory, size_bytes, 2 * self._reserve_bytes)
+
+    def copy(self, file: HistoryFile, source: Readable) -> None:
+        """Copy a file of another directory. Raises SnapshotDamaged: it is not the one that was listed."""
+        copy = HistoryCopy(self, file)
+        try:
+            while copy.size < file.size_bytes and (data := source.pread(SYNC_BYTES, copy.size)):
+                copy.append(data)
+            copy.finish()
+        finally:
+            copy.abandon()
+
+    def reader(self, file: HistoryFile) -> HistoryReader:
+        """Return what reads the rows of a file.
+
+        Raises:
+          SnapshotDamaged: it is missing, or no history file.
+          HistoryUnreadable: it cannot be read.
+        """
+        name = file_name(file)
+        if name not in self._readers:
+            path = self._path_of(file)
+            self._readers[name] = HistoryReader(path, StoredFile(self._disk, path))
+        return self._readers[name]
+
+    def _path_of(self, file: HistoryFile) -> Path:
+        path = self.directory / file_name(file)
+        with suppress(DiskFailed):
+            if not self.has(file) and path.name in self._names():  # an operator has put it back
+                self._sizes[path.name] = StoredFile(self._disk, path).size()
+        if not self.has(file):
+            raise damaged(path, 0, f"a file of {file.size_bytes} bytes")
+        return path
+
+    def check(self, file: HistoryFile) -> Iterator[None]:
+        """Read a whole file, in steps, and compare its name. Raises SnapshotDamaged and HistoryUnreadable."""
+        name = file_name(file)
+        self._checked.discard(name)
+        reader = self.reader(file)
+        for found in reader.content_id():
+            if found is not None and found != file.content_id:
+                raise damaged(reader.path, 0, f"content {file.content_id.hex()}, not {found.hex()}")
+            yield
+        self._checked.add(name)
+
+    def is_checked(self, file: HistoryFile) -> bool:
+        """Whether the whole file was sound since this process began."""
+        return file_name(file) in self._checked
+
+    def set_aside(self, path: Path) -> None:
+        """Rename a damaged file."""
+        name = path.name
+        self._forget(name)
+        if self._sizes.pop(name, None) is not None and name in self._disk.listdir(self.directory):
+            self._disk.rename(path, path.with_name(name + DAMAGED_SUFFIX))
+            self._disk.fsync_dir(self.directory)
+
+    def delete_others(self, listed: Collection[HistoryFile]) -> None:
+        """Delete the files that are not listed, and damaged ones. New ones stay until they were listed once: the snapshot that needs
+        them may still be written."""
+        if not self._sizes:
+            return
+        kept = {file_name(file) for file in listed}
+        self._unlisted -= kept
+        kept |= self._unlisted
+        others = [name for name in self._disk.listdir(self.directory) if name not in kept and _is_ours(name)]
+        for name in others:
+            self._forget(name)
+            self._disk.unlink(self.directory / name)
+            self._sizes.pop(name, None)
+        if others:
+            self._disk.fsync_dir(self.directory)
+
+    def segment_names(self) -> list[str]:
+        """List the segments of the id index."""
+        return [name for name in self._names() if name.endswith(IDS_SUFFIX)]
+
+    def _names(self) -> list[str]:
+        is_there = self.directory.name in self._disk.listdir(self.directory.parent)
+        return self._disk.listdir(self.directory) if is_there else []
+
+    def open_segment(self, name: str) -> DiskFile:
+        return self._disk.open(self.directory / name)
+
+    def copy_segment(self, name: str, source: Readable) -> None:
+        """Copy a segment of another directory. A start checks it."""
+        draft = self.create(name)
+        try:
+            while data := source.pread(SYNC_BYTES, draft.size):
+                draft.append(data)
+            draft.publish(name)
+        finally:
+            draft.abandon()
+
+    def delete_segments(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._disk.unlink(self.directory / name)
+        if names:
+            self._disk.fsync_dir(self.directory)
+
+    def _forget(self, name: str) -> None:
+        self._readers.pop(name, None)
+        self._checked.discard(name)
+
+
+class HistoryCopy:
+    """A history file that comes from elsewhere, in parts. Every method raises DiskFailed, DiskFull; then only `abandon` may follow."""
+
+    def __init__(self, store: HistoryStore, file: HistoryFile) -> None:
+        self._store = store
+        self._file = file
+        self._draft = store.create("copying")
+        self._hash = content_hash()
+
+    @property
+    def size(self) -> int:
+        return self._draft.size
+
+    def append(self, data: bytes) -> None:
+        self._hash.update(data)
+        self._draft.append(data)
+
+    def finish(self) -> None:
+        """Give it its name. Raises SnapshotDamaged: it is another file."""
+        content_id = self._file.content_id
+        if self._hash.digest() != content_id:
+            raise damaged(self._draft.path, 0, f"content {content_id.hex()}, not {self._hash.hexdigest()}")
+        self._store.add(self._draft, self._file)
+
+    def abandon(self) -> None:
+        """Remove it, unless it has its name."""
+        self._draft.abandon()
+
+
+@attrs.frozen
+class StoredFile:
+    """A file that is opened for each read."""
+
+    _disk: Disk
+    _path: Path
+
+    def pread(self, size: int, offset: int) -> bytes:
+        with closing(self._disk.open(self._path)) as file:
+            try:
+                return file.pread(size, offset)
+            except DiskFailed as error:
+                # A bad sector is damage, as in snapshots. A file that does not open may be sound.
+                raise damaged(self._path, offset, f"to be readable ({error})") from error
+
+    def size(self) -> int:
+        with closing(self._disk.open(self._path)) as file:
+            return file.size()
+
+
+def _is_ours(name: str) -> bool:
+    return content_id_in(name.removesuffix(DAMAGED_SUFFIX)) is not None

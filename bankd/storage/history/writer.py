@@ -1,0 +1,62 @@
+"""Write one history file, block by block. Each call is one bounded piece of work: `encode` takes a fraction of a millisecond, the others block."""
+
+from bankd.core.ledger.filed import HistoryFile, RowKind
+from bankd.core.ledger.state_blocks import EntryRows, RequestRows, TransferRows
+from bankd.storage.history.account_table import EncodedPage
+from bankd.storage.history.format import (
+    PartsBuilder,
+    content_hash,
+    encode_block,
+    encode_end,
+    encode_head,
+    encode_requests,
+)
+from bankd.storage.history.store import HistoryStore
+
+
+class HistoryWriter:
+    """`flush` and `seal` raise DiskFull and DiskFailed; then only `abandon` may follow."""
+
+    def __init__(self, store: HistoryStore, kind: RowKind, first_row: int, rows: int) -> None:
+        self._kind = kind
+        self._store = store
+        self._draft = store.create("writing")
+        self._head = encode_head(kind, first_row, rows)
+        self._hash = content_hash()
+        self._blocks, self._pages = PartsBuilder(), PartsBuilder()
+        self._encoded = [self._head]
+
+    def encode(self, entries: EntryRows, rows: TransferRows) -> None:
+        """Add the next block of transfers, in memory."""
+        data = encode_block(entries, rows)
+        self._blocks.add(data, entries.indexes[0], entries.times[0])
+        self._encoded.append(data)
+
+    def encode_requests(self, rows: RequestRows) -> None:
+        """The same for requests."""
+        data = encode_requests(rows)
+        self._blocks.add(data, rows.indexes[0], 0)
+        self._encoded.append(data)
+
+    def add_page(self, page: EncodedPage) -> None:
+        """Add the next page of the table by account, after the last block; in memory."""
+        self._pages.add(page.data, page.account, page.row)
+        self._encoded.append(page.data)
+
+    def flush(self) -> None:
+        """Write what was encoded."""
+        data = b"".join(self._encoded)
+        self._encoded.clear()
+        self._hash.update(data)
+        self._draft.append_in_pieces(data)
+
+    def seal(self, number: int) -> HistoryFile:
+        """Make the file durable under its name. Call nothing afterwards."""
+        self._encoded.append(encode_end(self._head, self._blocks, self._pages))
+        self.flush()
+        file = HistoryFile(self._hash.digest(), self._draft.size, number, self._kind)
+        self._store.add(self._draft, file)
+        return file
+
+    def abandon(self) -> None:
+        self._draft.abandon()

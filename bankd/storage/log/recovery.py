@@ -1,0 +1,335 @@
+"""Read a log: segments in order, batches in order. A later entry replaces an earlier one at its index.
+
+Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log up to a torn last
+write. Any other damage raises an error that names the file and the byte: the log is never cut elsewhere, and no part is skipped.
+Only `bankd verify` continues after damage, to list all of it (offline/log_check.py).
+
+Checked beyond checksums:
+- sequence numbers have no gaps and no duplicates
+- each segment begins at the index, the batch and the CRC at which the one before it ended
+- every segment but the last is sealed, and a sealed one has a successor. The successor is made before the seal is written, so a missing
+  last segment is noticed
+- indexes have no gaps, from 1 on or from a snapshot on, and terms never fall
+
+Old segments may have been deleted, the oldest first, once a snapshot covered them. The name of the first remaining segment says at which
+index the log continues; the caller says up to which index a snapshot reaches (`covered_index`).
+
+Limits: if zeros replace a whole synced last batch, it looks as if it had never been written. The copy of term and vote (state_file.py) shows
+that if the batch held one of them; otherwise only the peers can show it. The same is true of a log that was restored from an older copy.
+"""
+
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+from typing import Final, assert_never
+
+import attrs
+
+from bankd.core.raft.messages import Entry, HardState
+from bankd.errors import DataDirForeign
+from bankd.storage.files.disk import Disk
+from bankd.storage.files.file_names import SEGMENT_SUFFIX
+from bankd.storage.files.identity import Identity
+from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
+from bankd.storage.log.scan import Corruption, Sound, TornWrite, first_place, first_place_without_header, is_zero, scan
+from bankd.storage.log.segment import (
+    HeaderDamaged,
+    Owner,
+    SegmentHeader,
+    cut_short,
+    damaged,
+    first_index_of,
+    parse_header,
+    sequence_in,
+)
+from bankd.types import NO_STARTS, LogIndex, Report, Starts, Term, no_report
+
+FIRST_INDEX: Final = LogIndex(1)
+
+
+@attrs.frozen
+class TornTail:
+    """A torn last write that was cut off: it was never acknowledged."""
+
+    file: str
+    offset: int
+    reason: str
+
+
+@attrs.frozen
+class Recovered:
+    """What the log remembers. `entries` are contiguous, and begin after `base_index`."""
+
+    hard_state: HardState
+    entries: tuple[Entry, ...]
+    torn: TornTail | None = None
+    base_index: LogIndex = LogIndex(0)
+    starts: Starts = NO_STARTS
+
+    @property
+    def is_empty(self) -> bool:
+        """Nothing was ever written: the node's first start, or one that ended before its first write."""
+        return not self.entries and not self.base_index and self.hard_state == HardState()
+
+    @property
+    def last_index(self) -> LogIndex:
+        return LogIndex(self.base_index + len(self.entries))
+
+    def entry_at(self, index: LogIndex) -> Entry:
+        return self.entries[index - self.base_index - 1]
+
+    def continues(self, index: LogIndex, term: Term) -> bool:
+        """Whether the log continues the snapshot that was taken after this entry."""
+        if index == self.base_index:
+            return True  # the log has no term left to compare, and needs none: what it dropped was committed
+        return self.base_index < index <= self.last_index and self.entry_at(index).term == term
+
+
+@attrs.frozen
+class SegmentEnd:
+    """Where a segment ends, and without a seal the next batch goes. `header` None: it is damaged."""
+
+    path: Path
+    header: SegmentHeader | None
+    place: Place
+    is_sealed: bool
+
+
+@attrs.frozen
+class LastBatch:
+    """The only batch that may not be durable yet, though it reads well."""
+
+    path: Path
+    offset: int
+    data: bytes
+
+
+@attrs.frozen
+class LogRead:
+    recovered: Recovered
+    end: SegmentEnd
+    header: SegmentHeader  # of the segment that the next batch goes to
+    last_batch: LastBatch | None
+    unused: Path | None  # a segment made by a roll that was interrupted before the seal
+    sizes: Mapping[str, int]  # bytes of each segment but that
+
+
+class LogReader:
+    """What a log holds, as far as it was read. `owner` None: the owner of the first segment.
+
+    `damaged` and `foreign` raise; a subclass may note the damage instead. Then what follows is read, but no longer applied.
+    """
+
+    def __init__(self, owner: Owner | None, first_needed: LogIndex = FIRST_INDEX) -> None:
+        """Entries before `first_needed` are checked and dropped, as if their segments had been deleted."""
+        self._first_needed = first_needed
+        self.owner = owner
+        self.hard_state = HardState()
+        self.entries: list[Entry] = []
+        self.entries_read = 0  # replaced ones included
+        self.base_index = LogIndex(0)
+        self.is_readable = True  # no damage so far
+        self.torn: TornTail | None = None
+        self.last_batch: LastBatch | None = None
+        self.unused: Path | None = None
+        self.end: SegmentEnd | None = None  # of the last segment; None: there is none, or damage hides it
+        self.last_sequence = 0
+        self._base_term = Term(0)  # 0: not known
+
+    @property
+    def next_index(self) -> LogIndex:
+        return LogIndex(self.base_index + len(self.entries) + 1)
+
+    @property
+    def last_term(self) -> Term:
+        """The term of the last entry, 0 without one."""
+        return self._term_at(LogIndex(self.next_index - 1))
+
+    @property
+    def recovered(self) -> Recovered:
+        return Recovered(self.hard_state, tuple(self.entries), self.torn, self.base_index)
+
+    def begins_too_late(self, covered_index: LogIndex) -> bool:
+        """Whether entries are missing between the log and a snapshot that covers the entries up to there."""
+        return self.base_index > covered_index
+
+    def read_segment(self, path: Path, data: bytes, *, is_last: bool) -> None:
+        """Read the next segment. `is_last`: no file follows it."""
+        self.check_name(path)
+        header = self._read_header(path, data)
+        if self.end is not None and not self.end.is_sealed:
+            if is_last and header is not None and is_zero(data, SECTOR_BYTES):
+                self.unused = path  # a roll makes the next segment first, and seals second
+                return
+            self.damaged(self.end.path, self.end.place.offset, f"a seal: {path.name} follows")
+        if header is not None and self.is_readable:
+            self._check_continues(path, header)
+        place = first_place_without_header(data) if header is None else first_place(data, header)
+        self.end = None if place is None else self._read_batches(path, data, header, place)
+
+    def read_batch(self, path: Path, found: Sound) -> None:
+        for record in found.batch.records:
+            if self.is_readable and (expected := self._apply(record)) is not None:
+                self.damaged(path, found.place.offset, expected)
+
+    def check_name(self, path: Path) -> None:
+        sequence = sequence_in(path.name)
+        if sequence is None:
+            self.damaged(path, 0, "a name of the form <sequence>-<first index>.wal")
+            return
+        if self.last_sequence and sequence != self.last_sequence + 1:
+            self.damaged(path, 0, f"segment {self.last_sequence + 1}, not {sequence}")
+        elif not self.last_sequence and sequence > 1:  # those before it were deleted
+            self._begin_after(LogIndex(first_index_of(path.name) - 1), Term(0))
+        self.last_sequence = sequence
+
+    def damaged(self, path: Path, offset: int | None, expected: str) -> None:
+        raise damaged(path, offset or 0, expected)
+
+    def foreign(self, path: Path, owner: Owner) -> None:
+        raise DataDirForeign(f"{path} belongs to {owner}, this is {self.owner}: put back its own log")
+
+    def _read_header(self, path: Path, data: bytes) -> SegmentHeader | None:
+        try:
+            header, owner = parse_header(data, path)
+        except HeaderDamaged as damage:
+            self.damaged(path, 0, str(damage))
+            return None
+        self.owner = self.owner or owner
+        if owner != self.owner:
+            self.foreign(path, owner)
+        if header.name != path.name:
+            self.damaged(path, 0, f"segment {path.name}, not {header.name} under another name")
+        if (expected := cut_short(header, len(data))) is not None:
+            self.damaged(path, len(data), expected)
+        return header
+
+    def _check_continues(self, path: Path, header: SegmentHeader) -> None:
+        number, running_crc = 1, 0
+        if self.end is not None:
+            number, running_crc = self.end.place.number, self.end.place.running_crc
+        elif header.sequence > 1:  # those before it were deleted
+            number, running_crc = header.first_batch, header.running_crc
+        found = (header.first_index, header.first_batch, header.running_crc)
+        if found != (self.next_index, number, running_crc):
+            expected = (
+                f"a segment that continues at index {self.next_index}, batch {number}, checksum {running_crc:08x}"
+            )
+            self.damaged(path, 0, f"{expected}, not at {found[0]}, {found[1]}, {found[2]:08x}")
+
+    def _read_batches(self, path: Path, data: bytes, header: SegmentHeader | None, first: Place) -> SegmentEnd | None:
+        place: Place | None = first
+        last_at, is_sealed = 0, False
+        for found in scan(data, first):
+            match found:
+                case Sound():
+                    self.read_batch(path, found)
+                    place, last_at, is_sealed = found.after, found.place.offset, found.is_seal
+                case TornWrite():
+                    self.torn = TornTail(path.name, found.place.offset, found.reason)
+                case Corruption():
+                    self.damaged(path, found.place.offset, str(found))
+                    place = None
+                case _:
+                    assert_never(found)
+        if place is None:
+            return None
+        if last_at:
+            self.last_batch = LastBatch(path, last_at, data[last_at : place.offset])
+        return SegmentEnd(path, header, place, is_sealed)
+
+    def _apply(self, record: Record) -> str | None:
+        """Take in one record; return what was expected instead if it cannot follow."""
+        match record:
+            case Entry():
+                return self._append(record)
+            case HardState():
+                if record.term < self.hard_state.term:
+                    return f"a term of {self.hard_state.term} or more, not {record.term}"
+                self.hard_state = record
+            case Base():
+                self._begin_after(record.index, record.term)
+            case Seal():
+                if record.next_index != self.next_index:
+                    return f"a seal at index {self.next_index}, not at {record.next_index}"
+            case _:
+                assert_never(record)
+        return None
+
+    def _append(self, entry: Entry) -> str | None:
+        if not FIRST_INDEX <= entry.index <= self.next_index:
+            return f"an entry at index {self.next_index} or before, not at {entry.index}"
+        term_before = self._term_at(LogIndex(entry.index - 1))
+        if entry.term < term_before:
+            return f"an entry of term {term_before} or later, not of {entry.term}"
+        if entry.index <= self.base_index:  # it replaced what was in a segment that is deleted
+            self._begin_after(LogIndex(entry.index - 1), Term(0))
+        if entry.index < self._first_needed:
+            self._begin_after(entry.index, entry.term)
+        else:
+            del self.entries[entry.index - self.base_index - 1 :]
+            self.entries.append(entry)
+        self.entries_read += 1
+        return None
+
+    def _begin_after(self, index: LogIndex, term: Term) -> None:
+        self.entries.clear()
+        self.base_index, self._base_term = index, term
+
+    def _term_at(self, index: LogIndex) -> Term:
+        """The term of the entry at `index`, which is not beyond the last; 0: not known."""
+        if index > self.base_index:
+            return self.entries[index - self.base_index - 1].term
+        return self._base_term if index == self.base_index else Term(0)
+
+
+def read_log(
+    disk: Disk,
+    directory: Path,
+    identity: Identity,
+    covered_index: LogIndex = LogIndex(0),
+    report: Report = no_report,
+    first_needed: LogIndex = FIRST_INDEX,
+) -> LogRead:
+    """Read the whole log in `directory`. Holds one segment's bytes in memory, and the entries from `first_needed` on.
+
+    `covered_index`: a snapshot covers the entries up to there, so that the log need not hold them.
+
+    Raises:
+      LogDamaged: the log is not what was written, and no unfinished write explains it.
+      DataDirForeign: a segment is another node's, or a newer program's.
+      DiskFailed: reading failed.
+    """
+    log, sizes = LogReader(Owner.of(identity), first_needed), dict[str, int]()
+    names = segment_names(disk, directory)
+    if not names:
+        raise damaged(directory, 0, "at least one segment: a log was begun here")
+    for done, name in enumerate(names):
+        report("files of the log read", done, len(names))
+        data = read_file(disk, directory / name)
+        log.read_segment(directory / name, data, is_last=name == names[-1])
+        sizes[name] = len(data)
+        del data  # before the next one is read
+    report("files of the log read", len(names), len(names))
+    end = log.end
+    assert end is not None, "damage was not raised"
+    assert end.header is not None, "damage was not raised"
+    if end.is_sealed:
+        raise damaged(directory, 0, f"a segment after {names[-1]}, which is sealed")
+    if log.begins_too_late(covered_index):
+        expected = f"a log that continues after index {covered_index}, not after {log.base_index}"
+        raise damaged(directory / names[0], 0, f"{expected}: a snapshot or an earlier segment is missing or damaged")
+    if log.unused is not None:
+        del sizes[log.unused.name]
+    return LogRead(log.recovered, end, end.header, log.last_batch, log.unused, sizes)
+
+
+def read_file(disk: Disk, path: Path) -> bytes:
+    """Return a file's whole content."""
+    with closing(disk.open(path)) as file:
+        return file.pread(file.size(), 0)
+
+
+def segment_names(disk: Disk, directory: Path) -> list[str]:
+    """Return the names of all segments, in order of sequence."""
+    return [name for name in disk.listdir(directory) if name.endswith(SEGMENT_SUFFIX)]

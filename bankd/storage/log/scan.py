@@ -1,0 +1,170 @@
+"""Read the bytes of one segment batch by batch, and distinguish torn writes from corruption. Pure: no files.
+
+The scan continues after corruption where it can: a later sound batch says by its own header where the log stood. A starting node
+stops at the first corruption; only tools that inspect a log continue. Nothing is skipped silently:
+what the scan does not yield is zeros, or follows a seal.
+
+Invariant: the places that it yields follow each other, and only the last can be a torn write.
+
+What a crash can leave: segments are filled with zeros before use, and a disk writes a sector in one direction, from its front or from
+its back, but may stop in the middle. Of several sectors any may be missing. That is why the first and the last byte of every sector of a
+batch are 0xFF (edges). Damage to the one batch that was not yet synced is therefore one of two things:
+
+- *A torn write*: some edge is 0x00, so this sector was not written whole. A flipped bit does not turn 0xFF into 0x00.
+- *Corruption*: everything else, and any damage with a later batch after it, because a batch is written only after the one before it
+  was synced. A later batch proves itself without the chain of checksums: by its own checksum, its sector number, a higher batch number, and
+  the segment's nonce. Clients never learn that nonce, so no entry's body can pose as a header.
+
+A torn write was never acknowledged, and the next start cuts it off. Corrupted entries may have been acknowledged, and stay (Alagappan et
+al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+from bankd.storage.log.records import (
+    SECTOR_BYTES,
+    Batch,
+    BatchDamaged,
+    Place,
+    Record,
+    Seal,
+    edges,
+    read_batch,
+    read_header,
+)
+from bankd.storage.log.segment import SegmentHeader, header_crc
+from bankd.types import frozen
+
+_ZEROS: Final = bytes(1 << 20)  # compared with so many at a time
+
+
+@frozen
+class Sound:
+    """A batch as it was written. `after`: the place of the next one in this segment."""
+
+    place: Place
+    batch: Batch
+    after: Place
+
+    @property
+    def is_seal(self) -> bool:
+        return isinstance(self.batch.records[-1], Seal)
+
+
+@attrs.frozen
+class TornWrite:
+    """A last write that never became durable. The next start cuts it off."""
+
+    place: Place
+    reason: str
+    records: tuple[Record, ...]
+
+
+@attrs.frozen
+class Corruption:
+    """Damage that no torn write explains. `later`: the next sound batch after it, if there is one."""
+
+    place: Place
+    expected: str
+    records: tuple[Record, ...]  # in front of the damage, with right checksums
+    later: Place | None
+
+    def __str__(self) -> str:
+        if self.later is None:
+            return self.expected
+        return f"{self.expected}; the batch at byte {self.later.offset} proves that it was durable"
+
+
+Found = Sound | TornWrite | Corruption
+
+
+def first_place(data: bytes, header: SegmentHeader) -> Place:
+    """The place of the first batch in the segment that begins with `header`."""
+    return Place(header.nonce, 1, header.first_batch, header_crc(data))
+
+
+def first_place_without_header(data: bytes) -> Place | None:
+    """Where to begin when the segment's own header cannot be read: the first batch header in its own sector."""
+    for sector in range(1, len(data) // SECTOR_BYTES):
+        header = read_header(data, sector * SECTOR_BYTES)
+        if header is not None and header.place.sector == sector:
+            return header.place
+    return None
+
+
+def scan(data: bytes, place: Place) -> Iterator[Found]:
+    """Yield what a segment holds from `place` on, up to its seal, to the zeros after the last batch, or to damage
+    without a sound batch after it."""
+    while not _is_unwritten(data, place.offset):
+        try:
+            batch = read_batch(data, place)
+        except BatchDamaged as damage:
+            explained = _explain_damage(data, place, damage)
+            yield explained
+            if not isinstance(explained, Corruption) or explained.later is None:
+                return
+            place = explained.later
+        else:
+            after = Place(place.nonce, place.sector + batch.size // SECTOR_BYTES, place.number + 1, batch.running_crc)
+            yield (found := Sound(place, batch, after))
+            if found.is_seal:
+                return
+            place = after
+
+
+def is_zero(data: bytes, start: int) -> bool:
+    """Whether all bytes from `start` on are zeros."""
+    step = len(_ZEROS)
+    return all(_ZEROS.startswith(data[offset : offset + step]) for offset in range(start, len(data), step))
+
+
+def _is_unwritten(data: bytes, offset: int) -> bool:
+    return not any(data[offset : offset + SECTOR_BYTES]) and is_zero(data, offset)
+
+
+def _explain_damage(data: bytes, place: Place, damage: BatchDamaged) -> TornWrite | Corruption:
+    if (later := later_batch(data, place)) is not None:
+        return Corruption(place, str(damage), damage.records, _place_at(data, later))
+    reason = unfinished(data, place)
+    if reason is None:
+        return Corruption(place, str(damage), damage.records, None)
+    return TornWrite(place, reason, damage.records)
+
+
+def _place_at(data: bytes, offset: int) -> Place:
+    header = read_header(data, offset)
+    assert header is not None, f"byte {offset} was taken for a batch header"
+    return header.place
+
+
+def later_batch(data: bytes, place: Place) -> int | None:
+    """Return the offset of a sound batch that follows the one at `place` and was written after it, or None."""
+    for sector in range(place.sector + 1, len(data) // SECTOR_BYTES):
+        header = read_header(data, sector * SECTOR_BYTES)
+        if header is None:
+            continue
+        found = header.place
+        if found.sector == sector and found.nonce == place.nonce and found.number > place.number:
+            return sector * SECTOR_BYTES
+    return None
+
+
+def unfinished(data: bytes, place: Place) -> str | None:
+    """Return which sign shows that the batch at `place` is a torn write; None: it is corrupted.
+
+    The caller has made sure that there is no later batch after it.
+    """
+    offset = place.sector * SECTOR_BYTES
+    header = read_header(data, offset)
+    if header is None:
+        return "its first sector was not written whole" if _has_gap(data, offset, SECTOR_BYTES) else None
+    if header.place == place and _has_gap(data, offset, header.size):
+        return "some of its sectors were not written whole"
+    return None
+
+
+def _has_gap(data: bytes, offset: int, size: int) -> bool:
+    return b"\0" in edges(data[offset : offset + size].ljust(size, b"\0"))

@@ -1,0 +1,1 @@
+"""Snapshot files: their format, and how they are written, read and kept."""

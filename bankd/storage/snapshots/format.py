@@ -1,0 +1,350 @@
+"""The bytes of a snapshot file. Pure: no files.
+
+A snapshot is one state of the ledger, cut into chunks of at most 1 MiB; their content is up to the caller. Each
+is compressed by itself, so that reading and writing hold one of them in memory. All numbers are little-endian.
+
+    header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns
+             · u64 bytes of commands in the log · 16 bytes state digest · since version 6: the history files, each with its
+             content id (16 bytes) and u64 size, after u32 how many · since version 7: the same for those of requests
+             · configuration, as the body of its log entry · u32 CRC32C of all that
+    chunk    u32 stored bytes · u32 CRC32C of that number and the stored bytes · one zstd frame that names its size
+    footer   magic · u64 chunks · u64 content bytes, before compression · u64 bytes of the file
+             · 16 bytes content id · u32 CRC32C of all that
+
+The CRC of a chunk is seeded with the one before, that of the first with the header's: a sound chunk at another
+place, or of another snapshot, does not verify. The content id is a BLAKE2b hash of everything before the footer.
+
+Equal contents give equal files on every node, so that another leader can continue a transfer. That
+rests on: chunks cut alike; nothing in the header that is a node's own (its time is that of the last entry covered);
+one compression level, one thread, and one version of zstd. Where the versions differ, so do the bytes and with them the
+content id: the transfer then starts again, and nothing is mixed.
+
+A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format is the
+cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it knows. Format 3
+added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6 history files, and format 7 those of requests.
+
+The oldest transfers and requests are in history files (history_format.py), which the snapshot lists. Nodes and backups know a snapshot with its history files
+as one *stream*: the snapshot's file, then each history file, in order. Its size is that of all, its content id that of the snapshot's
+file, which names the others by their hashes.
+
+Limits: the header's layout up to its size, and its CRC at its end, are the same in all versions.
+
+A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits; since format 6 `<index>-<term>.state`, because it is no backup
+without its history files.
+"""
+
+import hashlib
+import re
+import struct
+from pathlib import Path
+from typing import Final
+
+import attrs
+import zstandard
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.filed import HistoryFile, RowKind, of_kind
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, FILED_REQUESTS_SINCE, HISTORY_SINCE
+from bankd.errors import DataDirForeign
+from bankd.storage.files.damage import damaged
+from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, STATE_SUFFIX
+from bankd.types import ClusterId, LogIndex, Term, TimeNs
+
+CHUNK_BYTES_MAX: Final = 1 << 20  # of content; the unit of work, of memory, and of loss of time when one is slow
+CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
+CONTENT_ID_BYTES: Final = 16
+DIGEST_BYTES: Final = 16
+# Ids are random, and nothing compresses them below their entropy. 100 MB of rows in chunks of 1 MiB came to 59.2 % at
+# level 1; level 3 made it 59.0 % in five times the processor time, level 6 58.9 % in eleven times.
+ZSTD_LEVEL: Final = 1
+
+MAGIC: Final = b"BANKSNP\n"
+_HEADER: Final = struct.Struct(f"<8sIIQQQQQ{DIGEST_BYTES}s")
+_HEADER_BEGIN: Final = struct.Struct("<8sII")
+_FOOTER_MAGIC: Final = b"SNAPEND\n"
+_FOOTER: Final = struct.Struct(f"<8sQQQ{CONTENT_ID_BYTES}s")
+_CRC: Final = struct.Struct("<I")
+_LENGTH: Final = struct.Struct("<I")
+_HISTORY_FILE: Final = struct.Struct(f"<{CONTENT_ID_BYTES}sQ")
+HISTORY_FILES_MAX: Final = 1 << 14  # of each kind; row numbers have 32 bits
+_CHUNK: Final = struct.Struct("<II")
+
+_HEADER_BYTES_MIN: Final = _HEADER.size + _CRC.size
+HEADER_BYTES_MAX: Final = (
+    _HEADER_BYTES_MIN + len(RowKind) * (_LENGTH.size + HISTORY_FILES_MAX * _HISTORY_FILE.size) + CONFIGURATION_BYTES_MAX
+)
+FOOTER_BYTES: Final = _FOOTER.size + _CRC.size
+CHUNK_HEADER_BYTES: Final = _CHUNK.size
+
+
+@attrs.frozen
+class SnapshotHeader:
+    """Which state this is: that after the entry at `index`, whose term was `term` and whose time was `time_ns`."""
+
+    cluster_id: ClusterId
+    index: LogIndex
+    term: Term
+    time_ns: TimeNs
+    commands_bytes: int  # in all entries up to there: where the next snapshot is due follows from it
+    digest: bytes
+    configuration: bytes  # the newest one at `index`, as the body of its entry; opaque here
+    cluster_version: int = CLUSTER_VERSION_FIRST
+    files: tuple[HistoryFile, ...] = ()  # with the oldest transfers, then those with the oldest requests
+
+    @property
+    def history_bytes(self) -> int:
+        """How much follows the snapshot's file in its stream."""
+        return sum(file.size_bytes for file in self.files)
+
+
+@attrs.frozen
+class Footer:
+    chunks: int
+    content_bytes: int
+    file_bytes: int
+    content_id: bytes
+
+
+def stored_bytes_max(content_bytes: int) -> int:
+    """Return the most that zstd makes of that much content: its own bound, rounded up."""
+    return content_bytes + (content_bytes >> 8) + 64
+
+
+def encode_header(header: SnapshotHeader) -> bytes:
+    assert len(header.digest) == DIGEST_BYTES, f"digest of {len(header.digest)} bytes"
+    assert len(header.configuration) <= CONFIGURATION_BYTES_MAX, f"configuration of {len(header.configuration)} bytes"
+    rest = _encode_files(header) + header.configuration
+    fixed = _HEADER.pack(
+        MAGIC,
+        header.cluster_version + 1,
+        _HEADER_BYTES_MIN + len(rest),
+        header.cluster_id,
+        header.index,
+        header.term,
+        header.time_ns,
+        header.commands_bytes,
+        header.digest,
+    )
+    return _with_crc(fixed + rest)
+
+
+def filed_kinds(cluster_version: int) -> list[RowKind]:
+    """Return which rows go to history files in a cluster of this version."""
+    since = {RowKind.TRANSFERS: HISTORY_SINCE, RowKind.REQUESTS: FILED_REQUESTS_SINCE}
+    return [kind for kind in RowKind if cluster_version >= since[kind]]
+
+
+def _encode_files(header: SnapshotHeader) -> bytes:
+    encoded, listed = b"", list[HistoryFile]()
+    for kind in filed_kinds(header.cluster_version):
+        files = of_kind(header.files, kind)
+        assert len(files) <= HISTORY_FILES_MAX, f"{len(files)} history files"
+        encoded += _LENGTH.pack(len(files)) + b"".join(
+            [_HISTORY_FILE.pack(one.content_id, one.size_bytes) for one in files]
+        )
+        listed += files
+    assert tuple(listed) == header.files, (
+        f"history files that a snapshot of version {header.cluster_version} cannot list"
+    )
+    return encoded
+
+
+def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], bytes] | None:
+    """Return the history files that are listed after the fixed part of a header, and what follows them. None: they do not fit."""
+    files = list[HistoryFile]()
+    for kind in filed_kinds(version - 1):
+        if len(data) < _LENGTH.size:
+            return None
+        end = _LENGTH.size + _LENGTH.unpack_from(data)[0] * _HISTORY_FILE.size
+        if end > len(data):
+            return None
+        listed = enumerate(_HISTORY_FILE.iter_unpack(data[_LENGTH.size : end]))
+        files += [HistoryFile(content_id, size, number, kind) for number, (content_id, size) in listed]
+        data = data[end:]
+    return tuple(files), data
+
+
+def own_bytes(data: bytes, stream_bytes: int) -> int | None:
+    """Return how much of a stream is the snapshot's own file. `data`: its first bytes. None: they do not have the whole header, or it is damaged."""
+    encoded = _sound_header(data)
+    if encoded is None:
+        return None
+    _, version, _ = _HEADER_BEGIN.unpack_from(encoded)
+    found = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
+    size = 0 if found is None else stream_bytes - sum(file.size_bytes for file in found[0])
+    return size if size >= len(encoded) + FOOTER_BYTES else None
+
+
+def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tuple[SnapshotHeader, bytes]:
+    """Return the header of the snapshot `path`, whose bytes begin with `data`, and those bytes that it takes.
+
+    `cluster_id` None: any cluster's.
+
+    Raises:
+      SnapshotDamaged: it is broken.
+      DataDirForeign: another cluster or a newer program wrote it.
+    """
+    encoded = _sound_header(data)
+    if encoded is None:
+        raise damaged(path, 0, _expected_header(data))
+    magic, version, _ = _HEADER_BEGIN.unpack_from(encoded)
+    if magic != MAGIC:
+        raise damaged(path, 0, "a snapshot of this program")
+    if version <= CLUSTER_VERSION_FIRST:
+        raise DataDirForeign(f"{path} has format {version}, which no released program wrote")
+    check_version(path, version - 1, CLUSTER_VERSION_NEWEST)
+    *_, found_id, index, term, time_ns, commands_bytes, digest = _HEADER.unpack_from(encoded)
+    if cluster_id is not None and found_id != cluster_id:
+        raise DataDirForeign(
+            f"{path} belongs to cluster {found_id:016x}, this is {cluster_id:016x}: put back its own snapshots"
+        )
+    found = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
+    if found is None:
+        raise damaged(path, _HEADER.size, "a list of history files")
+    files, configuration = found
+    place = LogIndex(index), Term(term), TimeNs(time_ns), commands_bytes
+    return SnapshotHeader(ClusterId(found_id), *place, digest, configuration, version - 1, files), encoded
+
+
+def check_version(path: Path, cluster_version: int, version_max: int) -> None:
+    """Raise DataDirForeign if a program that reads cluster versions up to `version_max` cannot read this snapshot."""
+    if cluster_version > version_max:
+        known = f"this program knows formats up to {version_max + 1}"
+        raise DataDirForeign(f"{path} has format {cluster_version + 1}, {known}: start a newer bankd")
+
+
+def encode_footer(footer: Footer) -> bytes:
+    return _with_crc(
+        _FOOTER.pack(_FOOTER_MAGIC, footer.chunks, footer.content_bytes, footer.file_bytes, footer.content_id)
+    )
+
+
+def ends_with_footer(data: bytes) -> bool:
+    """Whether these bytes look like a footer."""
+    return data.startswith(_FOOTER_MAGIC)
+
+
+def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:
+    """Return the footer that `data`, the last bytes of the snapshot `path`, must be.
+
+    Raises SnapshotDamaged: the snapshot is not sealed, was cut, or continues after its footer.
+    """
+    offset = max(file_bytes - FOOTER_BYTES, 0)
+    if not ends_with_footer(data):
+        raise damaged(path, offset, "a footer: the file was cut short, or its end was extended or overwritten")
+    if len(data) != FOOTER_BYTES or not _crc_is_right(data):
+        raise damaged(path, offset, "a footer with a right checksum")
+    magic, *fields = _FOOTER.unpack_from(data)
+    footer = Footer(*fields)
+    if magic != _FOOTER_MAGIC or footer.file_bytes != file_bytes:
+        raise damaged(path, offset, f"the footer of a file of {file_bytes} bytes, not of {footer.file_bytes}")
+    return footer
+
+
+def stored_bytes(chunk_header: bytes) -> int:
+    """Return how many bytes follow a chunk's header, as it says: to be checked before they are read."""
+    (size,) = _LENGTH.unpack_from(chunk_header)
+    return int(size)
+
+
+class ChunkCodec:
+    """Encodes or decodes the chunks of one snapshot in order, and computes what its footer must say.
+
+    Writing and reading both count with it, so a file reads well only if both have seen the same.
+    """
+
+    def __init__(self, header: bytes) -> None:
+        """Begin with an encoded header."""
+        self.size = len(header)
+        self._chunks = 0
+        self._content_bytes = 0
+        (self._crc,) = _CRC.unpack_from(header, len(header) - _CRC.size)
+        self._hash = hashlib.blake2b(header, digest_size=CONTENT_ID_BYTES)
+
+    def encode_chunk(self, compressor: zstandard.ZstdCompressor, content: bytes) -> bytes:
+        """Return the next chunk's bytes, and count it."""
+        assert 0 < len(content) <= CHUNK_BYTES_MAX, f"chunk of {len(content)} bytes"
+        stored = compressor.compress(content)
+        length = _LENGTH.pack(len(stored))
+        chunk = length + _CRC.pack(crc32c(stored, crc32c(length, self._crc))) + stored
+        self._count(chunk, len(content))
+        return chunk
+
+    def decode_chunk(self, decompressor: zstandard.ZstdDecompressor, chunk: bytes) -> bytes:
+        """Return the content of the chunk that comes next, and count it.
+
+        Raises ValueError: it is not; the message says what was expected.
+        """
+        length, crc = _CHUNK.unpack_from(chunk)
+        stored = chunk[CHUNK_HEADER_BYTES:]
+        found = crc32c(stored, crc32c(chunk[: _LENGTH.size], self._crc))
+        if length != len(stored) or crc != found:
+            raise ValueError(f"chunk {self._chunks + 1} with checksum {found:08x}, not {crc:08x}")
+        content = _decompress(decompressor, stored)
+        self._count(chunk, len(content))
+        return content
+
+    def footer(self) -> Footer:
+        """Return the footer that seals what was counted."""
+        return Footer(self._chunks, self._content_bytes, self.size + FOOTER_BYTES, self._hash.digest())
+
+    def _count(self, chunk: bytes, content_bytes: int) -> None:
+        _, self._crc = _CHUNK.unpack_from(chunk)
+        self._hash.update(chunk)
+        self._chunks += 1
+        self._content_bytes += content_bytes
+        self.size += len(chunk)
+
+
+def _decompress(decompressor: zstandard.ZstdDecompressor, stored: bytes) -> bytes:
+    # A sound checksum says that a peer sent these bytes, not that they are sane: the frame's own size is what zstd
+    # allocates, so it is checked first. More than it says is never written.
+    try:
+        content_bytes = zstandard.frame_content_size(stored)
+        if not 0 < content_bytes <= CHUNK_BYTES_MAX:
+            raise ValueError(f"a chunk of 1 to {CHUNK_BYTES_MAX} bytes of content, not {content_bytes}")
+        return decompressor.decompress(stored, allow_extra_data=False)
+    except zstandard.ZstdError as error:
+        raise ValueError(f"one zstd frame ({error})") from error
+
+
+def _sound_header(data: bytes) -> bytes | None:
+    if len(data) < _HEADER_BEGIN.size:
+        return None
+    _, _, size = _HEADER_BEGIN.unpack_from(data)
+    if not _HEADER_BYTES_MIN <= size <= min(len(data), HEADER_BYTES_MAX):
+        return None
+    return data[:size] if _crc_is_right(data[:size]) else None
+
+
+def _expected_header(data: bytes) -> str:
+    """Say what is wrong with bytes that do not begin with a sound header."""
+    if not data:
+        return "a snapshot header, but the file is empty"
+    if data.startswith(MAGIC) and len(data) >= _HEADER_BEGIN.size:
+        _, _, size = _HEADER_BEGIN.unpack_from(data)
+        if len(data) < size <= HEADER_BYTES_MAX:
+            return f"a snapshot header of {size} bytes: the file was cut short, or that length is wrong"
+    return "a snapshot header with a right checksum"
+
+
+def _with_crc(covered: bytes) -> bytes:
+    return covered + _CRC.pack(crc32c(covered))
+
+
+def _crc_is_right(data: bytes) -> bool:
+    (crc,) = _CRC.unpack_from(data, len(data) - _CRC.size)
+    return bool(crc == crc32c(data[: -_CRC.size]))
+
+
+_NAME: Final = re.compile(rf"(\d{{20}})-(\d{{20}})({'|'.join(map(re.escape, SNAPSHOT_SUFFIXES))})", re.ASCII)
+
+
+def file_name(index: LogIndex, term: Term, cluster_version: int = CLUSTER_VERSION_FIRST) -> str:
+    return f"{index:020}-{term:020}{STATE_SUFFIX if cluster_version >= HISTORY_SINCE else SNAPSHOT_SUFFIX}"
+
+
+def place_in_log(name: str) -> tuple[LogIndex, Term] | None:
+    """Return the index and the term in a snapshot's name; None: no snapshot is called that."""
+    match = _NAME.fullmatch(name)
+    return None if match is None else (LogIndex(int(match[1])), Term(int(match[2])))

@@ -1,0 +1,279 @@
+"""The snapshots of one node: which there are, which are sound, and which may go.
+
+Two are kept: if the newest is damaged, the older one and the log after it lead to the same state. A damaged one is never
+taken, and reported by name with the reason. It is left as it is, as evidence and because a part of it may be all that
+there is, until a newer snapshot has been sealed: then it is worth nothing.
+
+Rules:
+- A file ends in .snap only if its content was durable before (pending_file.py); `open` makes the names durable, so
+  what the store lists stays.
+- An older snapshot is deleted only after the newer one is durable. A crash between the two leaves one too many,
+  which goes with the next seal. Deletions are made durable too, or crashes could let files gather.
+- One writer and one receiver at a time, each with its own temporary file.
+- History files are deleted after the last snapshot that lists them. A snapshot counts without them: a start needs only their ids (snapshot/indexing.py).
+- Programs that know no history files would take the log for damaged. So META says before the first such snapshot that they must not start here.
+
+Limits: a sealed snapshot is not read again before it is needed.
+"""
+
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.core.raft.messages import SnapshotRef
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
+from bankd.errors import DataDirForeign, DiskFailed
+from bankd.storage.files.damage import SnapshotDamaged, damaged
+from bankd.storage.files.disk import Disk
+from bankd.storage.files.file_names import HISTORY, SNAPSHOT_SUFFIXES, TEMPORARY_SUFFIX
+from bankd.storage.files.pending_file import PendingFile, require_room
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.install_data_dir import refuse_older_programs
+from bankd.storage.snapshots.format import SnapshotHeader, check_version, file_name, place_in_log
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
+from bankd.types import ClusterId, LogIndex, Term
+
+SNAPSHOTS_KEPT: Final = 2
+
+_WRITING: Final = f"writing{TEMPORARY_SUFFIX}"
+_RECEIVING: Final = f"receiving{TEMPORARY_SUFFIX}"
+
+
+class SnapshotGone(Exception):
+    """The snapshot has been deleted, or found damaged, since it was listed. Raised by `SnapshotStore.open_snapshot`, caught
+    by who asked: there is another one, or soon will be."""
+
+
+@attrs.frozen
+class _Stored:
+    """A snapshot that is durable and not known to be damaged."""
+
+    ref: SnapshotRef
+    name: str
+    files: tuple[HistoryFile, ...]
+
+    @property
+    def own_bytes(self) -> int:
+        return self.ref.size_bytes - sum(file.size_bytes for file in self.files)
+
+
+@attrs.frozen
+class DamagedSnapshot:
+    name: str
+    reason: str
+
+
+class SnapshotStore:
+    """The snapshot directory of one node. Owned by one thread at a time; every method raises DiskFailed."""
+
+    def __init__(
+        self, disk: Disk, directory: Path, cluster_id: ClusterId, reserve_bytes: int, version_max: int
+    ) -> None:
+        """See `open`."""
+        self._disk = disk
+        self._directory = directory
+        self.cluster_id = cluster_id
+        self._reserve_bytes = reserve_bytes
+        self._version_max = version_max
+        self.newest_time_ns = 0  # of the last entry in the newest snapshot that `open` found
+        self.history = HistoryStore(disk, directory.parent / HISTORY, reserve_bytes)
+        self._snapshots: list[_Stored] = []  # the newest first
+        self._damaged: list[DamagedSnapshot] = []
+        self._pending_files: dict[str, PendingFile] = {}
+        self._receiving: IncomingSnapshot | None = None
+
+    @classmethod
+    def open(
+        cls,
+        disk: Disk,
+        directory: Path,
+        cluster_id: ClusterId,
+        reserve_bytes: int = 0,
+        version_max: int = CLUSTER_VERSION_NEWEST,
+    ) -> "SnapshotStore":
+        """Make the directory if it is missing, remove what a crash left of unfinished snapshots, list the others.
+
+        `reserve_bytes`: the room on the disk that no snapshot takes; the log may need it. `version_max`: see `core.versions`.
+
+        Raises:
+          DataDirForeign: a snapshot of another cluster, or of a newer program.
+          DiskFailed, DiskFull.
+        """
+        disk.mkdir(directory)
+        store = cls(disk, directory, cluster_id, reserve_bytes, version_max)
+        # At every start: the process that made the directory or a name in it may have been killed before this.
+        disk.fsync_dir(directory.parent)
+        disk.fsync_dir(directory)
+        for name in disk.listdir(directory):
+            if name.endswith(TEMPORARY_SUFFIX):
+                disk.unlink(directory / name)
+            elif name.endswith(SNAPSHOT_SUFFIXES):
+                store._list(name)
+        return store
+
+    @property
+    def snapshots(self) -> tuple[SnapshotRef, ...]:
+        """Those that are durable and not known to be damaged, the newest first."""
+        return tuple([stored.ref for stored in self._snapshots])
+
+    @property
+    def newest_files(self) -> tuple[HistoryFile, ...]:
+        """The history files that the newest snapshot lists."""
+        return self._snapshots[0].files if self._snapshots else ()
+
+    @property
+    def damaged(self) -> tuple[DamagedSnapshot, ...]:
+        """What was found damaged, in the order of finding."""
+        return tuple(self._damaged)
+
+    @property
+    def covered_index(self) -> LogIndex:
+        """Up to here every entry is covered twice: the log after it is enough, whichever snapshot is damaged."""
+        return self._snapshots[SNAPSHOTS_KEPT - 1].ref.index if len(self._snapshots) >= SNAPSHOTS_KEPT else LogIndex(0)
+
+    @property
+    def size_bytes(self) -> int:
+        """The room that sound snapshots and those in the making take, with all history files."""
+        unfinished = sum(draft.size for draft in self._pending_files.values() if draft.is_open)
+        return unfinished + sum(stored.own_bytes for stored in self._snapshots) + self.history.size_bytes
+
+    def begin(self, header: SnapshotHeader) -> SnapshotWriter:
+        """Begin a snapshot of this node's state.
+
+        Raises DiskFailed, DiskFull: nothing was begun.
+        """
+        assert header.cluster_id == self.cluster_id, f"snapshot of cluster {header.cluster_id:016x}"
+        draft = self._create_pending(_WRITING)
+        try:
+            return SnapshotWriter(draft, header, self._publish)
+        except DiskFailed:
+            draft.abandon()
+            raise
+
+    def receive(self, snapshot: SnapshotRef) -> IncomingSnapshot:
+        """Continue to receive that snapshot, or begin. Another one that was being received is abandoned.
+
+        Raises DiskFailed, DiskFull: nothing was begun.
+        """
+        if self._receiving is not None and self._receiving.is_open:
+            if self._receiving.snapshot == snapshot:
+                return self._receiving
+            self._receiving.abandon()
+        # History files that are here already are not sent again. Each write checks the room, too.
+        new_bytes = max(0, snapshot.size_bytes - self.history.size_bytes)
+        require_room(self._disk, self._directory / _RECEIVING, new_bytes, self._reserve_bytes)
+        draft = self._create_pending(_RECEIVING)
+        self._receiving = IncomingSnapshot(draft, snapshot, self._open, self._publish, self.history)
+        return self._receiving
+
+    def open_snapshot(self, snapshot: SnapshotRef) -> SnapshotReader:
+        """Open one of `snapshots`, to read or to send it. What it gives must be verified, by `chunks` or by the receiver.
+
+        Raises:
+          SnapshotGone: it was deleted, or found damaged.
+          SnapshotDamaged: it is not what was listed.
+        """
+        stored = self._find(snapshot)
+        if stored is None:
+            raise SnapshotGone(f"there is no snapshot {snapshot.index} any more")
+        path = self._directory / stored.name
+        try:
+            reader = self._open(path)
+        except DiskFailed as error:  # an operator deleted it; if the disk fails, the next write shows that
+            raise damaged(path, 0, f"a file that can be opened ({error})") from error
+        if reader.ref != snapshot:
+            reader.close()
+            raise damaged(path, 0, f"{snapshot}, not {reader.ref}")
+        return reader
+
+    def mark_damaged(self, snapshot: SnapshotRef, reason: str) -> None:
+        """Take note that a snapshot was found damaged when it was read."""
+        if (stored := self._find(snapshot)) is not None:
+            self._snapshots.remove(stored)
+            self._damaged.append(DamagedSnapshot(stored.name, reason))
+
+    def _find(self, snapshot: SnapshotRef) -> _Stored | None:
+        return next((stored for stored in self._snapshots if stored.ref == snapshot), None)
+
+    def _create_pending(self, name: str) -> PendingFile:
+        assert name not in self._pending_files or not self._pending_files[name].is_open, f"{name} is in progress"
+        self._pending_files[name] = draft = PendingFile(self._disk, self._directory / name, self._reserve_bytes)
+        return draft
+
+    def _open(self, path: Path) -> SnapshotReader:
+        reader = SnapshotReader.open(self._disk, path, self.cluster_id)
+        try:
+            check_version(path, reader.header.cluster_version, self._version_max)
+        except DataDirForeign:
+            reader.close()
+            raise
+        return reader
+
+    def _list(self, name: str) -> None:
+        path = self._directory / name
+        try:
+            if place_in_log(name) is None:
+                raise damaged(path, 0, "a name of the form <index>-<term>.snap")
+            reader = self._open(path)
+            reader.close()
+            header = reader.header
+            own_name = file_name(header.index, header.term, header.cluster_version)
+            if own_name != name:
+                raise damaged(path, 0, f"snapshot {name}, not {own_name}")
+        except SnapshotDamaged as error:
+            self._damaged.append(DamagedSnapshot(name, str(error)))
+        else:
+            self._add(_Stored(reader.ref, name, header.files))
+            if self._snapshots[0].ref == reader.ref:
+                self.newest_time_ns = header.time_ns
+
+    def _add(self, stored: _Stored) -> None:
+        others = [other for other in self._snapshots if _place(other.ref) != _place(stored.ref)]
+        self._snapshots = sorted([*others, stored], key=lambda other: _place(other.ref), reverse=True)
+
+    def _publish(self, draft: PendingFile, snapshot: SnapshotRef, header: SnapshotHeader) -> None:
+        """Make a snapshot durable under its name, and list it; delete older ones that are not kept."""
+        if header.cluster_version >= HISTORY_SINCE:
+            refuse_older_programs(self._disk, self._directory.parent)
+        name = file_name(header.index, header.term, header.cluster_version)
+        draft.publish(name)
+        self._add(_Stored(snapshot, name, header.files))
+        self._damaged = [other for other in self._damaged if other.name != name]  # it has been replaced
+        self._delete_older()
+        places = map(place_in_log, self._disk.listdir(self._directory))
+        if max(place for place in places if place is not None) == _place(snapshot):
+            self._delete_history()
+
+    def _delete_older(self) -> None:
+        """Delete what is older than the newest sound snapshot and not one of those kept, damaged or not."""
+        kept = {stored.name for stored in self._snapshots[:SNAPSHOTS_KEPT]}
+        newest = _place(self._snapshots[0].ref)
+        older = [
+            name
+            for name in self._disk.listdir(self._directory)
+            if (place := place_in_log(name)) is not None and place < newest and name not in kept
+        ]
+        for name in older:
+            self._disk.unlink(self._directory / name)
+        if older:
+            self._disk.fsync_dir(self._directory)
+        del self._snapshots[SNAPSHOTS_KEPT:]
+        self._damaged = [other for other in self._damaged if other.name not in older]
+
+    def _delete_history(self) -> None:
+        """Delete the history files that no snapshot lists, also none that is being received.
+
+        Only after the newest snapshot was published, of all that are there, damaged or not: the state of this node may be later than a snapshot of the
+        leader, and need more files.
+        """
+        listed = [stored.files for stored in self._snapshots]
+        if self._receiving is not None and self._receiving.is_open:
+            listed.append(self._receiving.files)
+        self.history.delete_others({file for files in listed for file in files})
+
+
+def _place(snapshot: SnapshotRef) -> tuple[LogIndex, Term]:
+    return snapshot.index, snapshot.term

@@ -1,0 +1,225 @@
+"""Write snapshots: one of this node's own state chunk by chunk, or the file that a leader sends piece by piece.
+
+Each call is one bounded piece of blocking work, so the caller can pace it, and the log does not wait. Memory holds one
+chunk and its compressed form. Compressing and hashing let other threads run.
+
+A receiver says how much of a snapshot it has, and the sender continues from there (core/raft/snapshot_sender.py). So a repeated piece is
+harmless, a piece after a gap is not taken, and after a lost connection or a change of leader the transfer continues:
+equal content ids are equal bytes. This works within one process only: a restarted node begins at 0 (pending_file.py).
+
+A snapshot that lists history files is received as a stream (snapshot_format.py). The receiver skips those that it has.
+
+Nothing is allocated because a peer says so, and nothing that it sent is used before `chunks` has ended.
+Whether there is room for the whole is checked first (`SnapshotStore.receive`).
+"""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import zstandard
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.core.raft.messages import SnapshotRef
+from bankd.storage.files.damage import damaged
+from bankd.storage.files.pending_file import PendingFile
+from bankd.storage.history.format import content_hash
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.snapshots.format import (
+    HEADER_BYTES_MAX,
+    ZSTD_LEVEL,
+    ChunkCodec,
+    SnapshotHeader,
+    encode_footer,
+    encode_header,
+    own_bytes,
+)
+from bankd.storage.snapshots.reader import SnapshotReader
+
+Publish = Callable[[PendingFile, SnapshotRef, SnapshotHeader], None]  # makes the snapshot durable under its name
+
+
+class SnapshotWriter:
+    """One snapshot being written; see `SnapshotStore.begin`. Owned by one thread at a time.
+
+    `add` and `seal` raise DiskFull and DiskFailed; then only `abandon` may follow. After DiskFull the node continues
+    without this snapshot.
+    """
+
+    def __init__(self, draft: PendingFile, header: SnapshotHeader, publish: Publish) -> None:
+        encoded = encode_header(header)
+        draft.append(encoded)
+        self._header = header
+        self._pending = draft
+        self._publish = publish
+        self._compressor = zstandard.ZstdCompressor(level=ZSTD_LEVEL)
+        self._tally = ChunkCodec(encoded)
+
+    def add(self, content: bytes) -> None:
+        """Append one chunk: 1 byte to `CHUNK_BYTES_MAX`. It is read back as it is, not joined with others."""
+        self._pending.append(self._tally.encode_chunk(self._compressor, content))
+
+    def seal(self) -> SnapshotRef:
+        """Make the snapshot durable under its name, and delete older ones that are not kept. Call nothing afterwards."""
+        footer = self._tally.footer()
+        self._pending.append(encode_footer(footer))
+        header = self._header
+        size_bytes = footer.file_bytes + header.history_bytes
+        snapshot = SnapshotRef(header.index, header.term, size_bytes, footer.content_id)
+        self._publish(self._pending, snapshot, header)
+        return snapshot
+
+    def abandon(self) -> None:
+        """Remove what was written. Does nothing once the snapshot is sealed or abandoned."""
+        self._pending.abandon()
+
+
+class IncomingSnapshot:
+    """One snapshot being received; see `SnapshotStore.receive`. Owned by one thread at a time.
+
+    `write` and `seal` raise DiskFull and DiskFailed, `write` and `chunks` SnapshotDamaged, `chunks` DataDirForeign; then
+    only `abandon` may follow. After DiskFull and SnapshotDamaged the node continues, and the transfer may start again; after
+    DataDirForeign it continues too, but the same bytes would be refused again.
+    """
+
+    def __init__(
+        self,
+        draft: PendingFile,
+        snapshot: SnapshotRef,
+        open_reader: Callable[[Path], SnapshotReader],
+        publish: Publish,
+        history: HistoryStore,
+    ) -> None:
+        self.snapshot = snapshot
+        self._pending = draft
+        self._open_reader = open_reader
+        self._publish = publish
+        self._history = IncomingHistory(history)
+        self._first_bytes = b""
+        self._own_bytes: int | None = None  # how much of the stream is the snapshot's own file; None: not known yet
+        self._verified = False
+        self._header: SnapshotHeader | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return self._pending.is_open
+
+    @property
+    def received_bytes(self) -> int:
+        """How much is here, from the start: where the sender continues."""
+        return self._pending.size + self._history.received_bytes
+
+    @property
+    def is_complete(self) -> bool:
+        return self.received_bytes == self.snapshot.size_bytes
+
+    def write(self, data: bytes, offset: int) -> int:
+        """Take what of `data` is new and follows without a gap; return how much is here."""
+        end = offset + len(data)
+        if end > self.snapshot.size_bytes:
+            raise damaged(self._pending.path, self.snapshot.size_bytes, f"the end of the snapshot, not {end} bytes")
+        while offset <= self.received_bytes < end:
+            self._take(data[self.received_bytes - offset :])
+        return self.received_bytes
+
+    @property
+    def files(self) -> tuple[HistoryFile, ...]:
+        """The history files that it needs, as far as they are known."""
+        return self._history.files
+
+    def _take(self, data: bytes) -> None:
+        """Take what belongs to the file in progress."""
+        if self._own_bytes is None:
+            self._first_bytes += data[: HEADER_BYTES_MAX - len(self._first_bytes)]
+            self._own_bytes = own_bytes(self._first_bytes, self.snapshot.size_bytes)
+        if self._own_bytes is None:
+            self._pending.append(data)
+            return
+        if self._pending.size < self._own_bytes:
+            self._pending.append(data[: self._own_bytes - self._pending.size])
+        else:
+            self._history.take(data)
+        if self._pending.size == self._own_bytes and self._first_bytes:
+            self._first_bytes = b""
+            if not self.is_complete:
+                reader = self._open_reader(self._pending.path)
+                reader.close()
+                self._history.begin(reader.header.files)
+
+    @property
+    def header(self) -> SnapshotHeader:
+        """What it says of itself; there once `chunks` has given the first."""
+        assert self._header is not None, "the header was not read yet"
+        return self._header
+
+    def chunks(self) -> Iterator[bytes]:
+        """Read everything that was received, verifying it; `seal` may follow once the iteration has ended."""
+        assert self.is_complete, f"{self.received_bytes} of {self.snapshot.size_bytes} bytes to verify"
+        reader = self._open_reader(self._pending.path)
+        try:
+            if reader.ref != self.snapshot:
+                raise damaged(self._pending.path, 0, f"{self.snapshot}, not {reader.ref}")
+            self._header = reader.header
+            yield from reader.chunks()
+        finally:
+            reader.close()
+        self._verified = True
+
+    def seal(self) -> SnapshotRef:
+        """Make the snapshot durable under its name, and delete older ones that are not kept. Call nothing afterwards."""
+        assert self._verified, "sealed before it was verified"
+        self._publish(self._pending, self.snapshot, self.header)
+        return self.snapshot
+
+    def abandon(self) -> None:
+        """Remove what was received, except complete history files. Does nothing once the snapshot is sealed or abandoned."""
+        self._history.abandon()
+        self._pending.abandon()
+
+
+class IncomingHistory:
+    """The history files after a snapshot in its stream. Those that are here already are skipped."""
+
+    def __init__(self, store: HistoryStore) -> None:
+        self.files: tuple[HistoryFile, ...] = ()
+        self._store = store
+        self._number = 0  # the place of the file in progress
+        self._complete_bytes = 0
+        self._draft: PendingFile | None = None
+        self._hash = content_hash()
+
+    @property
+    def received_bytes(self) -> int:
+        return self._complete_bytes + (0 if self._draft is None else self._draft.size)
+
+    def begin(self, files: tuple[HistoryFile, ...]) -> None:
+        self.files = files
+        self._skip()
+
+    def take(self, data: bytes) -> None:
+        """Take what belongs to the file in progress. Raises SnapshotDamaged: the file is not the one that the snapshot lists."""
+        file = self.files[self._number]
+        if self._draft is None:
+            self._draft, self._hash = self._store.create("receiving"), content_hash()
+        data = data[: file.size_bytes - self._draft.size]
+        self._draft.append(data)
+        self._hash.update(data)
+        if self._draft.size < file.size_bytes:
+            return
+        if self._hash.digest() != file.content_id:
+            raise damaged(self._draft.path, 0, f"content {file.content_id.hex()}, not {self._hash.hexdigest()}")
+        self._store.add(self._draft, file)
+        self._draft = None
+        self._end_file()
+        self._skip()
+
+    def _skip(self) -> None:
+        while self._number < len(self.files) and self._store.has(self.files[self._number]):
+            self._end_file()
+
+    def _end_file(self) -> None:
+        self._complete_bytes += self.files[self._number].size_bytes
+        self._number += 1
+
+    def abandon(self) -> None:
+        if self._draft is not None:
+            self._draft.abandon()
