@@ -9,7 +9,7 @@ from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final
 
 from bankctl.errors import usage
-from bankd.client.arguments import moment as to_ns
+from bankd.client.core.arguments import moment as to_ns
 from bankd.commandline.output import suggestion
 
 _NS_MAX: Final = 2**64 - 1000  # later times are clamped

@@ -18,7 +18,7 @@ from typing import Final
 
 import attrs
 
-from bankd.client.ids import IdSource
+from bankd.client.core.ids import IdSource
 
 PROCESSES: Final = 16
 Transfer = Callable[[int, int], None]  # from an account to another, by number

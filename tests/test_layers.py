@@ -117,6 +117,7 @@ MAY_IMPORT = {
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
+    "bankd.client": ("drivers", "core"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (

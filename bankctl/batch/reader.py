@@ -25,7 +25,7 @@ from bankctl.batch.layout import Cells, Layout, tidy, to_key
 from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, TEXTS, Payment, Typed, fault_of
 from bankctl.batch.reading import Reading
 from bankctl.money import parse_amount
-from bankd.client.transfers import columns_of
+from bankd.client.core.transfers import columns_of
 from bankd.core.ledger.validation import rows_well_formed
 from bankd.textfile import MARKS, NotText, decode
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, TransferStatus

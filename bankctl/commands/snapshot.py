@@ -10,7 +10,7 @@ for `audit`. If no quorum answers, `--stale` saves what one node has, and prints
 The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts again with the
 next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
 
-Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost (bankd/client/connection.py).
+Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost (bankd/client/core/connection.py).
 """
 
 import stat

@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Sequence
 from types import TracebackType
 from typing import Self, Unpack
 
-from bankd.client.aio_driver import AioDriver
 from bankd.client.bank_operations import PAGE_TRANSFERS_MAX, BankOperations, Conditions, LocalOperations, begin_watch
-from bankd.client.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.cluster_operations import ClusterOperations
-from bankd.client.environment import SYSTEM, Environment
+from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
+from bankd.client.drivers.aio_driver import AioDriver
+from bankd.client.drivers.environment import SYSTEM, Environment
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,

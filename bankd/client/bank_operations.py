@@ -5,19 +5,18 @@ The methods below are coroutines, and become methods of the clients: of `BankCli
 So `self` is either client. Of it they may use `_driver` and `_options` alone: the classes here are protocols, which the clients fulfil.
 """
 
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
-from contextlib import AbstractAsyncContextManager
-from functools import wraps
+from collections.abc import Collection, Iterable
 from math import inf
 from time import time_ns
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypedDict, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Final, Protocol, TypedDict, Unpack, cast
 
 import attrs
 
-from bankd.client import calls
-from bankd.client.arguments import moment, read_mode, seconds, whole
-from bankd.client.options import BATCH_SIZE, ONE_TRY, ClientOptions
-from bankd.client.pending import Call
+from bankd.client.core import calls
+from bankd.client.core.arguments import moment, read_mode, seconds, whole
+from bankd.client.core.pending import Call
+from bankd.client.drivers.base import Driver, T
+from bankd.client.options import BATCH_SIZE, ClientOptions
 from bankd.client.results import (
     Account,
     AccountsPage,
@@ -27,8 +26,6 @@ from bankd.client.results import (
     TransferRequest,
     TransfersPage,
 )
-from bankd.client.retry import RetryPolicy
-from bankd.client.transfers import TransferBatch, TransferRow
 from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import AccountNotFound
@@ -39,9 +36,6 @@ if TYPE_CHECKING:
 
 PAGE_TRANSFERS_MAX: Final = 1000
 CALL_S_MIN: Final = 0.001  # for a further call when the time is up: it fails with the right error
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Conditions(TypedDict, total=False):
@@ -57,38 +51,6 @@ class Conditions(TypedDict, total=False):
     at_least: int | None
 
 
-class Driver(Protocol):
-    """Makes calls: on an event loop (`AioDriver`), or in the thread of the caller (`SyncDriver`)."""
-
-    def now(self) -> float:
-        """Seconds of a clock that never steps back."""
-
-    def make_id(self) -> str: ...
-
-    def make_ids(self, count: int) -> list[str]: ...
-
-    def known_addresses(self) -> tuple[str, ...]: ...
-
-    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AbstractAsyncContextManager[Driver]":
-        """A driver for exactly the node at `address`, of the cluster that this one knows."""
-
-    def another(self) -> "AbstractAsyncContextManager[Driver]":
-        """A driver for the same cluster, with a connection of its own: for calls that wait long, and would hold up others here."""
-
-    async def sleep(self, seconds: float) -> None: ...
-
-    async def run(self, call: Call[T], timeout_s: float) -> T: ...
-
-    async def run_transfer(self, row: TransferRow, timeout_s: float) -> Transfer:
-        """One transfer, its failure in the result. Raises InvalidArgument."""
-
-    async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
-        """One result per row, in order. `timeout_s` is for each batch."""
-
-    async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
-        """Call them at the same time, and return all results."""
-
-
 class Client(Protocol):
     """What the methods use of the client that they belong to."""
 
@@ -97,26 +59,6 @@ class Client(Protocol):
 
     @property
     def _options(self) -> ClientOptions: ...
-
-
-def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
-    """The method for a blocking client."""
-
-    @wraps(method)
-    def call(client: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return run_blocking(method(client, *args, **kwargs))
-
-    return call
-
-
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never waits for an event loop."""
-    try:
-        coroutine.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise AssertionError("a coroutine of the blocking client waits for an event loop")
 
 
 class LocalOperations(Client, Protocol):

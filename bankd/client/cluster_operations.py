@@ -14,9 +14,9 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.client import calls
 from bankd.client.bank_operations import Client
-from bankd.client.pending import Call
+from bankd.client.core import calls
+from bankd.client.core.pending import Call
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
 from bankd.status import (
     ClusterVersion,

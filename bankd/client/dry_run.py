@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from bankd.client import calls
+from bankd.client.core import calls
 from bankd.client.results import Transfer, TransferRequest
 from bankd.core.ledger.commands import TransferRecord, TransfersDone
 from bankd.core.ledger.partial_ledger import make_partial_ledger

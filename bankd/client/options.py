@@ -9,7 +9,7 @@ import attrs
 
 from bankd import address
 from bankd.address import join_address
-from bankd.client.arguments import read_mode, seconds
+from bankd.client.core.arguments import read_mode, seconds
 from bankd.client.retry import RetryPolicy
 from bankd.errors import CertificateUnusable
 from bankd.types import LINEARIZABLE, ClusterId, ReadMode

@@ -7,17 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 from typing import Self, Unpack
 
-from bankd.client.bank_operations import (
-    PAGE_TRANSFERS_MAX,
-    BankOperations,
-    Conditions,
-    LocalOperations,
-    begin_watch,
-    blocking,
-    run_blocking,
-)
-from bankd.client.calls import PAGE_ACCOUNTS_MAX
+from bankd.client.bank_operations import PAGE_TRANSFERS_MAX, BankOperations, Conditions, LocalOperations, begin_watch
 from bankd.client.cluster_operations import ClusterOperations
+from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
+from bankd.client.drivers.base import blocking, run_blocking
+from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
@@ -28,7 +22,6 @@ from bankd.client.options import (
 )
 from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
-from bankd.client.sync_driver import SyncDriver
 from bankd.client.watch import OnError
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, ReadMode

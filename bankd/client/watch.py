@@ -5,17 +5,15 @@ a lost connection, a failover or a restart.
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
-from bankd.client import calls
+from bankd.client.core import calls
+from bankd.client.drivers.base import Driver
 from bankd.client.results import ChangesPage
 from bankd.errors import BankError
 from bankd.types import ReadMode
-
-if TYPE_CHECKING:
-    from bankd.client.bank_operations import Driver
 
 PAGE_CHANGES_MAX: Final = 1000
 WAIT_S: Final = 10.0  # for a change, in one call: a watch of an idle bank makes so few
@@ -28,7 +26,7 @@ OnError = Callable[[BankError], object]
 class Watch:
     """`after`: where the next page begins; None: at the end. `timeout_s`: how long a node may take to answer. `ends_at`: on the driver's clock."""
 
-    _driver: "Driver"
+    _driver: Driver
     after: str | int | None
     _account: str | None
     _read: ReadMode

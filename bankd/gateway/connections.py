@@ -21,9 +21,9 @@ import attrs
 import trio
 
 from bankd.address import is_loopback
-from bankd.client import calls
-from bankd.client.aio_driver import AioDriver, Together
-from bankd.client.call_errors import closed_error, deadline_error
+from bankd.client.core import calls
+from bankd.client.core.call_errors import closed_error, deadline_error
+from bankd.client.drivers.aio_driver import AioDriver, Together
 from bankd.client.options import ClientOptions
 from bankd.errors import BankError, Code, NotAllowed, Overloaded, Refusal
 from bankd.gateway.errors import TOKEN_NEEDED, to_refusal

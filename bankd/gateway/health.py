@@ -15,8 +15,8 @@ import trio
 from google.protobuf.message import DecodeError
 from grpc_health.v1 import health_pb2
 
-from bankd.client.aio_driver import AioDriver
-from bankd.client.calls import get_balance
+from bankd.client.core.calls import get_balance
+from bankd.client.drivers.aio_driver import AioDriver
 from bankd.errors import AccountNotFound, BankError, Code, NotAllowed
 from bankd.gateway.certificate import ServerCertificate
 from bankd.grpc_server.calls import Call, Method, Status

@@ -5,8 +5,8 @@ from math import inf
 
 import attrs
 
-from bankd.client import pending
-from bankd.client.call_errors import deadline_error
+from bankd.client.core import pending
+from bankd.client.core.call_errors import deadline_error
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import BankError, OutcomeUnknown, Refusal
 from bankd.gateway.errors import to_refusal

@@ -4,7 +4,7 @@ A call reaches the node as it would over a connection of the node's own protocol
 same rights, limits and answers apply, and a follower forwards writes to the leader.
 
 The client of a gateway process sends a call again while there is no leader, or after an answer was lost. Here this is done by the same rules
-(`bankd/client/core.py`): within the caller's time, with the same id, and a call whose outcome is not known ends with an error that says so.
+(`bankd/client/core/client.py`): within the caller's time, with the same id, and a call whose outcome is not known ends with an error that says so.
 
 Writes reach the node in groups (write_groups.py). The transfers or balances that one caller asks for together are one request (bundles.py).
 Later tries go alone, so a call that is refused gets a refusal of its own.
@@ -23,8 +23,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from bankd.client.call_errors import closed_error, final_error
-from bankd.client.ids import IdSource
+from bankd.client.core.call_errors import closed_error, final_error
+from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Refusal

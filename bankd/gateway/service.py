@@ -21,11 +21,11 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.client.aio_driver import AioDriver
-from bankd.client.calls import transfer_row
-from bankd.client.pending import Call, Pending
+from bankd.client.core.calls import transfer_row
+from bankd.client.core.pending import Call, Pending
+from bankd.client.core.transfers import needed_features, result_of
+from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.results import Transfer
-from bankd.client.transfers import needed_features, result_of
 from bankd.core.ledger.commands import CreateAccount, RowDetail, SubmitTransfers, TransfersDone
 from bankd.errors import BankError, Code, IdConflict, OutcomeUnknown, Refusal, TransferRefused
 from bankd.gateway.errors import to_refusal

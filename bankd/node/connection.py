@@ -63,7 +63,7 @@ DEADLINE_S_DEFAULT: Final = 60.0  # for calls that name none, and the most that 
 TURN_REQUESTS_MAX: Final = 64  # then others have their turn; most calls take some 20 microseconds
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # of calls from one node that wait for their turn
 
-STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/connection.py
+STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/core/connection.py
 
 NO_ROOM_FOR_REQUEST: Final = attrs.evolve(
     refusals.overloaded(), message="too many large requests are arriving at this node; nothing was written"

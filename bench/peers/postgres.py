@@ -22,7 +22,7 @@ from typing import Final
 
 import psycopg
 
-from bankd.client.ids import IdSource
+from bankd.client.core.ids import IdSource
 from bankd.demo.local_cluster import free_ports
 from bench import callers
 from bench.cpu import process_cpu_s, tree_cpu_s

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bankd.client.sync_driver import SyncDriver
+from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl

@@ -11,10 +11,10 @@ from itertools import count
 
 import attrs
 
-from bankd.client import calls
-from bankd.client.connection import Connection
-from bankd.client.connector import CloseConnection, OpenConnection
-from bankd.client.core import ClientCore
+from bankd.client.core import calls
+from bankd.client.core.client import ClientCore
+from bankd.client.core.connection import Connection
+from bankd.client.core.connector import CloseConnection, OpenConnection
 from bankd.client.options import ClientOptions
 from bankd.client.retry import RetryPolicy
 from bankd.core.ledger.commands import SubmitTransfers

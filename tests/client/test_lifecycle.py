@@ -10,7 +10,7 @@ import attrs
 import pytest
 
 from bankd.client import BankClient
-from bankd.client.environment import SYSTEM
+from bankd.client.drivers.environment import SYSTEM
 from bankd.errors import Unavailable
 from tests.client.forked import in_child
 

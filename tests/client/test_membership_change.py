@@ -4,8 +4,8 @@ import attrs
 import pytest
 
 from bankd.client import ClusterAdmin
-from bankd.client.bank_operations import run_blocking
 from bankd.client.cluster_operations import is_member_with_its_disk
+from bankd.client.drivers.base import run_blocking
 from bankd.client.options import ClientOptions
 from bankd.core.replica import refusals
 from bankd.errors import BankError, OutcomeUnknown

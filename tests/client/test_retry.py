@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankd.client.connector import Connector
+from bankd.client.core.connector import Connector
 from bankd.client.options import ClientOptions
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.errors import Code, Refusal

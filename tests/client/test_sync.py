@@ -8,14 +8,9 @@ import threading
 
 import pytest
 
-from bankd.client import (
-    BankClient,
-    ClusterAdmin,
-    SyncBankClient,
-    SyncClusterAdmin,
-    sync_driver,
-)
-from bankd.client.poller import Poller
+from bankd.client import BankClient, ClusterAdmin, SyncBankClient, SyncClusterAdmin
+from bankd.client.drivers import sync_driver
+from bankd.client.drivers.poller import Poller
 from bankd.errors import (
     BankError,
     Unavailable,

@@ -13,12 +13,13 @@ import trio
 from anyio.abc import ByteStream
 from trio.testing import MockClock
 
-from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest, name_lookup, sockets, sync_driver
-from bankd.client.connection import CONNECT_S_MAX, SILENCE_S_MAX
-from bankd.client.environment import SYSTEM
+from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest
+from bankd.client.core.connection import CONNECT_S_MAX, SILENCE_S_MAX
+from bankd.client.core.transfers import TransferBatch, columns_of
+from bankd.client.drivers import name_lookup, sockets, sync_driver
+from bankd.client.drivers.environment import SYSTEM
+from bankd.client.drivers.sockets import Sockets
 from bankd.client.options import ClientOptions
-from bankd.client.sockets import Sockets
-from bankd.client.transfers import TransferBatch, columns_of
 from bankd.errors import BankError, DeadlineExceeded
 from bankd.types import TransferStatus
 from bankd.wire.frames import FrameDecoder, FrameKind, encode_frame

@@ -9,7 +9,7 @@ import trio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from bankd.auth.roles import UNAUTHENTICATED
-from bankd.client.aio_driver import AioDriver
+from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.options import ClientOptions
 from bankd.gateway.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService, find_failure
 from tests.client.fake_server import FakeServer, Refuse

@@ -4,7 +4,7 @@ import trio
 from anyio import BrokenResourceError, ClosedResourceError, EndOfStream
 from anyio.abc import ByteStream
 
-from bankd.client.environment import Environment
+from bankd.client.drivers.environment import Environment
 from bankd.simulator.history.records import Opened
 from bankd.simulator.world.random import Stream
 from bankd.types import TransferStatus

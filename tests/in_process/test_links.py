@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from bankd.client.connection import SILENCE_S_MAX
+from bankd.client.core.connection import SILENCE_S_MAX
 from bankd.node.links import OUTBOX_BYTES_MAX
 from bankd.node.spare_appends import HOLD_S_MAX
 from bankd.simulator.history.records import BalanceFound, Moved

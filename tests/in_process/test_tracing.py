@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from bankd.client import calls
+from bankd.client.core import calls
 from bankd.pb import wire_pb2
 from bankd.simulator.history.records import Opened
 from bankd.tracing.spans import TRACE_BYTES_MAX

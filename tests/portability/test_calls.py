@@ -16,9 +16,9 @@ from bankctl.output import Host
 from bankd import os_files
 from bankd.address import split_address
 from bankd.client import SyncBankClient
-from bankd.client.environment import connect_tcp
-from bankd.client.loop_adapters import Transport
-from bankd.client.sync_driver import in_threads
+from bankd.client.drivers.environment import connect_tcp
+from bankd.client.drivers.loop_adapters import Transport
+from bankd.client.drivers.sync_driver import in_threads
 from bankd.process.descriptors import raise_open_files_max
 from bankd.process.selector import READ, WRITE, PortableSelector
 from tests.client.fake_server import FakeServer

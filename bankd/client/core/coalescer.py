@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, cast
 
-from bankd.client.pending import Call, Request
+from bankd.client.core.pending import Call, Request
+from bankd.client.core.transfers import TransferRow, batch_of, lone_call
 from bankd.client.results import Transfer
-from bankd.client.transfers import TransferRow, batch_of, lone_call
 from bankd.core.ledger.validation import validate_transfers
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX

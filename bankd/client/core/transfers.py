@@ -12,8 +12,8 @@ from typing import Final, Protocol
 
 import attrs
 
-from bankd.client.call_errors import outcome_unknown
-from bankd.client.pending import Call, Pending
+from bankd.client.core.call_errors import outcome_unknown
+from bankd.client.core.pending import Call, Pending
 from bankd.client.results import Transfer, new_transfer, rfc3339
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
 from bankd.core.ledger.validation import SYSTEM_PREFIX

@@ -17,14 +17,14 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from bankd.client.call_errors import describe, lock_timeout, outcome_unknown
-from bankd.client.connection import PING_AFTER_S, Connection, encode_call
-from bankd.client.connector import OpenConnection
-from bankd.client.core import ClientCore
-from bankd.client.name_lookup import NameLookup, look_up
+from bankd.client.core.call_errors import describe, lock_timeout, outcome_unknown
+from bankd.client.core.client import ClientCore
+from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
+from bankd.client.core.connector import OpenConnection
+from bankd.client.core.pending import Call, Pending
+from bankd.client.drivers.name_lookup import NameLookup, look_up
+from bankd.client.drivers.poller import new_poller
 from bankd.client.options import ClientOptions
-from bankd.client.pending import Call, Pending
-from bankd.client.poller import new_poller
 from bankd.errors import BankError, ProtocolError
 from bankd.wire.frames import sole_response
 

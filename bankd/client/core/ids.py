@@ -8,7 +8,7 @@ also what makes an id cheap. The counter begins at random in every millisecond, 
 from collections.abc import Callable
 from typing import Final
 
-from bankd.client.process_id import process_id
+from bankd.client.core.process_id import process_id
 
 NS_PER_MS: Final = 1_000_000
 _MS_BYTES: Final = 6

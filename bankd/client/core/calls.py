@@ -11,8 +11,9 @@ from typing import Final
 
 import attrs
 
-from bankd.client.arguments import column, money, text, whole
-from bankd.client.pending import Call
+from bankd.client.core.arguments import column, money, text, whole
+from bankd.client.core.pending import Call
+from bankd.client.core.transfers import TransferBatch, TransferRow, columns_of, with_refusal
 from bankd.client.results import (
     Account,
     AccountsPage,
@@ -24,7 +25,6 @@ from bankd.client.results import (
     TransfersPage,
     new_transfer,
 )
-from bankd.client.transfers import TransferBatch, TransferRow, columns_of, with_refusal
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.validation import (

@@ -19,8 +19,8 @@ import attrs
 from anyio import EndOfStream
 from anyio.abc import ByteStream, SocketAttribute, SocketStream
 
-from bankd.client.poller import Poller, new_poller
-from bankd.client.process_id import process_id
+from bankd.client.core.process_id import process_id
+from bankd.client.drivers.poller import Poller, new_poller
 
 RECEIVE_BYTES_MAX: Final = 256 * 1024
 
@@ -155,7 +155,7 @@ def running_loop() -> Loop:
 def _trio_loop() -> Loop:
     from trio import lowlevel
 
-    from bankd.client.trio_sockets import CAN_WATCH, TaskEvent, watched_sockets
+    from bankd.client.drivers.trio_sockets import CAN_WATCH, TaskEvent, watched_sockets
 
     thread, process = get_ident(), process_id()
 

@@ -7,11 +7,11 @@ import trio
 import trio.testing
 
 from bankd.client import BankClient
-from bankd.client.aio_driver import EARLY_READS, AioDriver
-from bankd.client.calls import get_balance, transfer_row
-from bankd.client.loop_adapters import SocketTransport
+from bankd.client.core.calls import get_balance, transfer_row
+from bankd.client.core.transfers import result_of
+from bankd.client.drivers.aio_driver import EARLY_READS, AioDriver
+from bankd.client.drivers.loop_adapters import SocketTransport
 from bankd.client.options import ClientOptions
-from bankd.client.transfers import result_of
 from bankd.types import LINEARIZABLE
 from tests.client.fake_server import FakeServer, NeverAnswer, Refuse
 from tests.client.table import leader_is

@@ -5,7 +5,7 @@ from uuid import UUID
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankd.client.ids import NS_PER_MS, IdSource
+from bankd.client.core.ids import NS_PER_MS, IdSource
 
 NOW_NS = 1_700_000_000_000 * NS_PER_MS
 

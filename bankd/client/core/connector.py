@@ -28,10 +28,10 @@ import attrs
 
 from bankd import __version__
 from bankd.address import is_loopback
-from bankd.client.connection import Connection, ConnectionState
-from bankd.client.endpoints import Endpoints
+from bankd.client.core.connection import Connection, ConnectionState
+from bankd.client.core.endpoints import Endpoints
+from bankd.client.core.pending import Request
 from bankd.client.options import ClientOptions
-from bankd.client.pending import Request
 from bankd.client.retry import Backoff
 from bankd.errors import Code, Refusal
 from bankd.types import ClusterId

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from bankd.auth.roles import PERMISSION_DENIED
-from bankd.client.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
+from bankd.client.core.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
 from bankd.client.retry import RetryPolicy
 from bankd.core.replica.refusals import overloaded
 from bankd.errors import (

@@ -1,6 +1,6 @@
 """Which node is next: the hinted leader first, and each other node once a round."""
 
-from bankd.client.endpoints import HINT_REST_S, HOPS_MAX, Endpoints
+from bankd.client.core.endpoints import HINT_REST_S, HOPS_MAX, Endpoints
 from bankd.types import LogIndex
 
 

@@ -21,7 +21,7 @@ No I/O and no clock: bytes and seconds come in. The core decides which call goes
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
-from bankd.client.pending import Call, Request
+from bankd.client.core.pending import Call, Request
 from bankd.errors import HandshakeRefused
 from bankd.tls.names import check_owner
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame

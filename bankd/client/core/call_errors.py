@@ -11,7 +11,7 @@ from os import strerror
 from socket import gaierror
 from typing import Final
 
-from bankd.client.pending import Request
+from bankd.client.core.pending import Request
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error

@@ -7,8 +7,8 @@ import threading
 
 import pytest
 
-from bankd.client.ids import IdSource
-from bankd.client.process_id import process_id
+from bankd.client.core.ids import IdSource
+from bankd.client.core.process_id import process_id
 from bankd.errors import InsufficientFunds, Unavailable
 from tests.client.fake_server import Hold
 from tests.client.forked import in_child

@@ -6,8 +6,9 @@ from itertools import count
 
 import pytest
 
-from bankd.client import SyncBankClient, TransferRequest, connection
-from bankd.client.core import ClientCore
+from bankd.client import SyncBankClient, TransferRequest
+from bankd.client.core import connection
+from bankd.client.core.client import ClientCore
 from tests.client.fake_server import FakeBank, FakeServer
 
 CALLS = {

@@ -3,9 +3,9 @@
 import attrs
 import pytest
 
-from bankd.client import calls
-from bankd.client.connection import CONNECT_S_MAX, GREETING_S_MAX, PING_AFTER_S, SILENCE_S_MAX, ConnectionState
-from bankd.client.pending import Request
+from bankd.client.core import calls
+from bankd.client.core.connection import CONNECT_S_MAX, GREETING_S_MAX, PING_AFTER_S, SILENCE_S_MAX, ConnectionState
+from bankd.client.core.pending import Request
 from bankd.client.retry import RetryPolicy
 from bankd.errors import (
     BankError,

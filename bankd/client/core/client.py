@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
-from bankd.client.call_errors import (
+from bankd.client.core.call_errors import (
     closed_error,
     connection_error,
     deadline_error,
@@ -36,13 +36,13 @@ from bankd.client.call_errors import (
     too_old,
     unreachable,
 )
-from bankd.client.coalescer import Coalescer, rows_after
-from bankd.client.connection import PING_AFTER_S, Connection, ConnectionState
-from bankd.client.connector import Action, Connector
+from bankd.client.core.coalescer import Coalescer, rows_after
+from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
+from bankd.client.core.connector import Action, Connector
+from bankd.client.core.pending import AnyPending, Call, Pending, Request
+from bankd.client.core.transfers import TransferRow
 from bankd.client.options import ClientOptions
-from bankd.client.pending import AnyPending, Call, Pending, Request
 from bankd.client.retry import Backoff
-from bankd.client.transfers import TransferRow
 from bankd.errors import BankError, Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
 from bankd.tracing.setup import is_on
 from bankd.types import ClusterId

@@ -23,20 +23,20 @@ import anyio
 import attrs
 from anyio.abc import ByteStream, TaskGroup
 
-from bankd.client.call_errors import describe
-from bankd.client.connection import Connection
-from bankd.client.connector import OpenConnection
-from bankd.client.core import ClientCore
-from bankd.client.environment import SYSTEM, Environment, connect_tcp, connect_to_first
-from bankd.client.ids import IdSource
-from bankd.client.loop_adapters import Event, Loop, Transport, running_loop
-from bankd.client.name_lookup import NameLookup, look_up
+from bankd.client.core.call_errors import describe
+from bankd.client.core.client import ClientCore
+from bankd.client.core.connection import Connection
+from bankd.client.core.connector import OpenConnection
+from bankd.client.core.ids import IdSource
+from bankd.client.core.pending import AnyPending, Call, Pending
+from bankd.client.core.process_id import process_id
+from bankd.client.core.transfers import TransferBatch, TransferRow, result_of, send_batches
+from bankd.client.drivers.environment import SYSTEM, Environment, connect_tcp, connect_to_first
+from bankd.client.drivers.loop_adapters import Event, Loop, Transport, running_loop
+from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.options import ONE_TRY, ClientOptions, split_address
-from bankd.client.pending import AnyPending, Call, Pending
-from bankd.client.process_id import process_id
 from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
-from bankd.client.transfers import TransferBatch, TransferRow, result_of, send_batches
 from bankd.types import ClusterId
 
 T = TypeVar("T")

@@ -15,15 +15,15 @@ from typing import Any, Self, TypeVar
 
 import attrs
 
-from bankd.client.bank_operations import run_blocking
-from bankd.client.ids import IdSource
+from bankd.client.core.ids import IdSource
+from bankd.client.core.pending import Call
+from bankd.client.core.process_id import process_id
+from bankd.client.core.transfers import TransferBatch, TransferRow, batch_of, lone_call, send_batches
+from bankd.client.drivers.base import run_blocking
+from bankd.client.drivers.sockets import Sockets
 from bankd.client.options import ONE_TRY, ClientOptions
-from bankd.client.pending import Call
-from bankd.client.process_id import process_id
 from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
-from bankd.client.sockets import Sockets
-from bankd.client.transfers import TransferBatch, TransferRow, batch_of, lone_call, send_batches
 from bankd.core.ledger.validation import validate_transfers
 from bankd.errors import BankError, DeadlineExceeded
 from bankd.wire.refusal_codec import to_error

@@ -7,9 +7,10 @@ from threading import Event
 
 import pytest
 
-from bankd.client import SyncBankClient, sockets
-from bankd.client.core import ClientCore
-from bankd.client.poller import Poller
+from bankd.client import SyncBankClient
+from bankd.client.core.client import ClientCore
+from bankd.client.drivers import sockets
+from bankd.client.drivers.poller import Poller
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from tests.client.fake_server import (
     Answer,

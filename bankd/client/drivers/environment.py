@@ -14,7 +14,7 @@ import anyio
 import attrs
 from anyio.abc import ByteStream, SocketAttribute
 
-from bankd.client.name_lookup import NameLookup
+from bankd.client.drivers.name_lookup import NameLookup
 
 ADDRESS_S_MAX: Final = 0.25  # to connect to one address while there are others (RFC 8305, 8)
 
