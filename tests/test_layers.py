@@ -36,7 +36,7 @@ MAY_IMPORT = {
     "temporary": frozenset({"errors", "file_errors", "os_files"}),
     "process": VALUES | {"config"},
     "tls": VALUES | {"file_errors"},
-    "auth": VALUES | {"core.ledger", "wire.methods"},
+    "auth": VALUES | {"core.ledger", "core.replica.refusals", "wire.methods"},
     "http": VALUES | {"auth", "tls"},
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
     "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),
@@ -95,7 +95,7 @@ MAY_IMPORT = {
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
-    | {"config", "node.address_book", "node.data_loss", "simulator.history", "snapshot", "storage", "wire"},
+    | {"config", "node.peers.address_book", "node.peers.data_loss", "simulator.history", "snapshot", "storage", "wire"},
     "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
     | {"config", "commandline", "demo", "file_errors", "gateway", "node", "offline", "process", "simulator", "tracing"},
@@ -118,6 +118,7 @@ MAY_IMPORT = {
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
     "bankd.client": ("drivers", "core"),
+    "bankd.node": ("serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (

@@ -68,8 +68,8 @@ def declare_check(parser: Parser) -> None:
 
 def check(options: argparse.Namespace) -> int:
     from bankd.config.render import shown
-    from bankd.node.access import Access
-    from bankd.node.encryption import load_credentials
+    from bankd.node.admission.access import Access
+    from bankd.node.io.encryption import load_credentials
     from bankd.offline.inspect import describe_data_dir
 
     try:

@@ -9,13 +9,13 @@ Limits: while it waits for a change, a watch takes the place of a read at a node
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from bankd.auth.limits import Places
 from bankd.errors import Code, Refusal
 from bankd.gateway.errors import to_grpc
 from bankd.gateway.rpc_handlers import TIMEOUT_S_DEFAULT, BankCalls, token_of
 from bankd.gateway.service import Forget, nothing
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
-from bankd.node.caller_limits import Places
 from bankd.pb import ledger_pb2
 from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix

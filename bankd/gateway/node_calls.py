@@ -1,6 +1,6 @@
 """Make the calls of gRPC clients on the node of this process.
 
-A call reaches the node as it would over a connection of the node's own protocol (`bankd/node/connection.py`), but without a socket. So the
+A call reaches the node as it would over a connection of the node's own protocol (`bankd/node/tasks/requests.py`), but without a socket. So the
 same rights, limits and answers apply, and a follower forwards writes to the leader.
 
 The client of a gateway process sends a call again while there is no leader, or after an answer was lost. Here this is done by the same rules
@@ -34,11 +34,11 @@ from bankd.gateway.node_call import Call, ErrorFor, late_error
 from bankd.gateway.node_connection import CallerConnection, NodeAnswer
 from bankd.gateway.service import Answer, Forget, nothing, our_fault
 from bankd.gateway.write_groups import WriteGroups
-from bankd.node.fair_queue import SLICE_S
-from bankd.node.forwarding import CallCount
-from bankd.node.health import STARTING, Health
-from bankd.node.node import Node
-from bankd.node.sender import AutoResetEvent
+from bankd.node.driver.node import Node
+from bankd.node.io.fair_queue import SLICE_S
+from bankd.node.io.sender import AutoResetEvent
+from bankd.node.monitor.health import STARTING, Health
+from bankd.node.peers.forwarding import CallCount
 from bankd.tracing.setup import is_on
 from bankd.wire.methods import WRITES, Method
 

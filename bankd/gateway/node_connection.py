@@ -14,12 +14,12 @@ from bankd.core.replica import refusals
 from bankd.errors import ProtocolError, Refusal
 from bankd.gateway.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
 from bankd.gateway.node_call import Call
-from bankd.node.access import PresentRights
-from bankd.node.connection import DEADLINE_S_DEFAULT, Connection
-from bankd.node.forwarding import CallCount
-from bankd.node.node import Node
-from bankd.node.sender import FrameSender
-from bankd.node.transport import Transport
+from bankd.node.admission.access import PresentRights
+from bankd.node.driver.node import Node
+from bankd.node.io.sender import FrameSender
+from bankd.node.io.transport import Transport
+from bankd.node.peers.forwarding import CallCount
+from bankd.node.tasks.requests import DEADLINE_S_DEFAULT, Connection
 from bankd.wire.frames import REQUEST, RESPONSE, Frame, FrameDecoder, FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal

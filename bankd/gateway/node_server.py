@@ -1,6 +1,6 @@
 """Serve gRPC in a node, at `listen.grpc` and `listen.grpc_tls`: the services of the gateway, in the event loop of the node.
 
-A lone call is answered sooner than by a gateway: no second process has to be woken for it. Clients are read in turns (`bankd/node/fair_queue.py`),
+A lone call is answered sooner than by a gateway: no second process has to be woken for it. Clients are read in turns (`bankd/node/io/fair_queue.py`),
 so a flood of calls delays neither heartbeats nor other clients.
 
 The ports are open as long as the process runs. Calls that come while the node reads its data wait, within their time.
@@ -28,12 +28,12 @@ from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
 from bankd.gateway.server import listen, make_server
 from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
-from bankd.node.buffers import read_share_bytes
-from bankd.node.environment import Environment
-from bankd.node.fair_queue import FairQueue
-from bankd.node.health import Health
-from bankd.node.node import Node
-from bankd.node.sender import AutoResetEvent
+from bankd.node.driver.node import Node
+from bankd.node.io.buffers import read_share_bytes
+from bankd.node.io.environment import Environment
+from bankd.node.io.fair_queue import FairQueue
+from bankd.node.io.sender import AutoResetEvent
+from bankd.node.monitor.health import Health
 from bankd.node.serve import serve
 from bankd.process.descriptors import grpc_connections_max
 from bankd.status import SecurityStatus

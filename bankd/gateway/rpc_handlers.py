@@ -16,6 +16,7 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.auth.callers import TOKEN_START
+from bankd.auth.limits import Places
 from bankd.auth.roles import UNAUTHENTICATED
 from bankd.errors import Code, Refusal
 from bankd.gateway.errors import to_grpc
@@ -23,7 +24,6 @@ from bankd.gateway.service import Answer, Forget, nothing, our_fault
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.http.histogram import Histogram
-from bankd.node.caller_limits import Places
 from bankd.wire.methods import WRITES, Method
 
 SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {

@@ -33,7 +33,7 @@ from bankd.gateway.health import HealthService, probe_until_cancelled
 from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
 from bankd.gateway.server import listen, make_server
 from bankd.grpc_server.server import GrpcServer
-from bankd.node.buffers import read_share_bytes
+from bankd.node.io.buffers import read_share_bytes
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tracing.setup import start_as_environment_says

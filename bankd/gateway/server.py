@@ -22,7 +22,7 @@ from bankd.grpc_server.rights import STRANGER_S_MAX, Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.stream import REQUEST_S_MAX
 from bankd.grpc_server.transport import NoTurns, Turns
-from bankd.node.buffers import SHARE_BYTES_MAX
+from bankd.node.io.buffers import SHARE_BYTES_MAX
 from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large
@@ -75,7 +75,7 @@ def make_server(
 ) -> GrpcServer:
     """All services, on no port yet. `on_received` sends the calls that have come together. At most `open_bytes_max` are for calls that have come,
     and `held_bytes_max` for answers that their clients do not take. `share_bytes` is a share of the process's memory
-    (bankd/node/buffers.py). `find_standing` gets the token of a call, or "".
+    (bankd/node/io/buffers.py). `find_standing` gets the token of a call, or "".
     """
     bank = rpc_handlers.methods()
     if is_on():

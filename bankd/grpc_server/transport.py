@@ -33,7 +33,7 @@ Work = Callable[[], None]
 
 
 class Turns(Protocol):
-    """When clients are read: `bankd/node/fair_queue.py` is one for a process with other work."""
+    """When clients are read: `bankd/node/io/fair_queue.py` is one for a process with other work."""
 
     receive_bytes: int  # of one read
 

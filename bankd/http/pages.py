@@ -1,6 +1,6 @@
 """What a page is: a function from a request to a response.
 
-To add a page, write its function, add it to the pages of the node (`bankd/node/pages.py`) or of the gateway, and say in `PAGES`
+To add a page, write its function, add it to the pages of the node (`bankd/node/monitor/pages.py`) or of the gateway, and say in `PAGES`
 (`bankd/auth/roles.py`) which roles may read it.
 
 The function never waits, so all that it shows is of the same moment. It may take half a millisecond. If it takes longer to write that down,

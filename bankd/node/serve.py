@@ -18,20 +18,20 @@ from trio_util import move_on_when
 from bankd.config import Config
 from bankd.errors import Exit, MustJoin, MustRefill, MustRestart, NodeError
 from bankd.http.pages import CONNECTIONS_MAX
-from bankd.node.acceptor import Acceptor
-from bankd.node.access import Access
-from bankd.node.address_book import AddressBook
-from bankd.node.data_loss import KnownPeers
-from bankd.node.encryption import Encryption
-from bankd.node.environment import Environment, system_environment
-from bankd.node.error_text import only_error
-from bankd.node.gossip_sender import GossipSender
-from bankd.node.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
-from bankd.node.health import Health, reporting_health
-from bankd.node.joining import wait_admission
-from bankd.node.node import Node
-from bankd.node.progress import logging_progress
-from bankd.node.tasks import Listeners, run_tasks
+from bankd.node.admission.access import Access
+from bankd.node.driver.node import Node
+from bankd.node.io.encryption import Encryption
+from bankd.node.io.environment import Environment, system_environment
+from bankd.node.io.error_text import only_error
+from bankd.node.monitor.health import Health, reporting_health
+from bankd.node.peers.address_book import AddressBook
+from bankd.node.peers.data_loss import KnownPeers
+from bankd.node.peers.gossip_sender import GossipSender
+from bankd.node.peers.joining import wait_admission
+from bankd.node.tasks.acceptor import Acceptor
+from bankd.node.tasks.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
+from bankd.node.tasks.progress import logging_progress
+from bankd.node.tasks.run import Listeners, run_tasks
 from bankd.process.descriptors import (
     CLIENTS_MAX,
     FILES_WANTED,
@@ -171,7 +171,7 @@ def _http_side(process: _Process) -> AbstractAsyncContextManager[None]:
     address, environment = process.config.listen.http, process.environment
     if not address:
         return nullcontext()
-    from bankd.node.pages import serving_pages
+    from bankd.node.monitor.pages import serving_pages
 
     listen = partial(_listen, environment, process.shutdown)
     return serving_pages(address, listen, process.encryption, process.access, process.health, environment.wall_ns)

@@ -28,7 +28,7 @@ from bankd.commandline.output import show_outcome
 from bankd.commandline.terminal import MembershipProgress, Progress, confirm
 from bankd.config import Config
 from bankd.errors import BankError, DataDirUnusable, Exit, JoinRefused, NodeError, NotAllowed
-from bankd.node.environment import Environment
+from bankd.node.io.environment import Environment
 from bankd.node.serve import run as run_node
 from bankd.node.serve import serve
 from bankd.offline.verify import verify

@@ -4,7 +4,7 @@
 all files and the index from time to time, so that damage is found early. `tidying` merges segments of the index, and makes damaged ones again.
 
 A history file that is damaged, or cannot be read, costs nothing but what needs it: the node keeps its log and its vote, names the file (`unusable`),
-and gets it from another node (node/history_repair.py). Other snapshots would list the same file, so none is taken for that.
+and gets it from another node (node/tasks/history_repair.py). Other snapshots would list the same file, so none is taken for that.
 """
 
 from collections.abc import Callable

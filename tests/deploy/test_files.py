@@ -20,7 +20,7 @@ from bankd.gateway.rpc_handlers import RpcHandlers
 from bankd.gateway.serve import load_files
 from bankd.http.metrics import metrics_page
 from bankd.http.pages import Request
-from bankd.node.metrics import node_metrics
+from bankd.node.monitor.metrics import node_metrics
 from tests.node.scenarios import in_world
 from tests.requirements import needs
 

@@ -13,7 +13,7 @@ from bankd.config import Config
 from bankd.config.settings import ClusterSection, ListenSection, NodeSection, RaftSection, StorageSection
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.gateway.node_server import serve_with_grpc
-from bankd.node.environment import start_group_commit, system_environment
+from bankd.node.io.environment import start_group_commit, system_environment
 from tests.gateway.calls import DEADLINE_S
 from tests.gateway.process import free_address
 

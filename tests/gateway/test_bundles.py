@@ -5,10 +5,10 @@ import trio
 
 from bankd.auth.callers import Caller, hash_token, make_token
 from bankd.auth.callers import Callers as KnownCallers
+from bankd.auth.limits import Rates
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Refusal
 from bankd.gateway.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
-from bankd.node.caller_limits import Rates
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec

@@ -14,8 +14,8 @@ from bankd.gateway import node_server
 from bankd.gateway.node_calls import CALLERS_MAX, NodeCalls
 from bankd.gateway.node_server import ELECTION_SHARE, CallerTurns
 from bankd.gateway.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
-from bankd.node.fair_queue import SLICE_S
-from bankd.node.health import Health
+from bankd.node.io.fair_queue import SLICE_S
+from bankd.node.monitor.health import Health
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec

@@ -13,7 +13,7 @@ from bankd.auth.roles import Rights, Role
 from bankd.http.connection import HEAD_BYTES_MAX, SEND_S_MAX
 from bankd.http.pages import CONNECTIONS_MAX, Response, json_response, text_response
 from bankd.http.server import ACCEPT_PAUSE_S, PAGE_PAUSE_S_MIN, REQUEST_S_MAX, STRANGER_S_MAX, STREAMS_MAX, HttpServer
-from bankd.node.pages import TrioStream
+from bankd.node.monitor.pages import TrioStream
 from tests.http.asking import Asker
 
 

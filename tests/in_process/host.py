@@ -9,8 +9,8 @@ import trio
 
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.node.environment import Environment
-from bankd.node.error_text import innermost
+from bankd.node.io.environment import Environment
+from bankd.node.io.error_text import innermost
 from bankd.node.serve import serve
 from bankd.process.memory import Memory
 from bankd.simulator.world.disk import SimDisk

@@ -19,7 +19,7 @@ from zlib import crc32
 import trio
 from trio.lowlevel import ParkingLot, checkpoint
 
-from bankd.node.transport import Transport
+from bankd.node.io.transport import Transport
 from bankd.simulator.world.random import Stream
 from tests.in_process.scheduler import Process
 from tests.in_process.timers import Timers

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from bankd.node.links import RETRY_S_MAX
+from bankd.node.peers.links import RETRY_S_MAX
 from bankd.simulator.history.records import Moved
 from bankd.simulator.world.plan import DiskOdds
 from tests.in_process.client import OK, open_two

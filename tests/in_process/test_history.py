@@ -5,7 +5,8 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import BankError, DiskFailed, IdConflict
-from bankd.node import history_repair, tasks
+from bankd.node.tasks import history_repair
+from bankd.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.snapshot import manager
 from bankd.types import NodeId

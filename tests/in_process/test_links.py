@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from bankd.client.core.connection import SILENCE_S_MAX
-from bankd.node.links import OUTBOX_BYTES_MAX
-from bankd.node.spare_appends import HOLD_S_MAX
+from bankd.node.driver.spare_appends import HOLD_S_MAX
+from bankd.node.peers.links import OUTBOX_BYTES_MAX
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec

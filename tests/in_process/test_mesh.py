@@ -7,7 +7,7 @@ import trio
 from bankd.core.gossip.messages import Ack, Claim, GossipMessage, MemberRole, MemberState, PingRequest
 from bankd.core.gossip.options import SECOND
 from bankd.errors import HandshakeRefused, JoinRefused
-from bankd.node.loop import monotonic_ns
+from bankd.node.driver.loop import monotonic_ns
 from bankd.simulator.history.records import Opened
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, NodeId, Stale
 from bankd.wire import client_codec as codec

@@ -5,7 +5,7 @@ from base64 import b64encode
 
 import pytest
 
-from bankd.node.progress import steps_of
+from bankd.node.tasks.progress import steps_of
 from bankd.process.memory import Memory
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from bankd.node.dashboard import FILES
+from bankd.node.monitor.dashboard import FILES
 
 ROOT = Path(__file__).parents[2]
 ASK_GATEWAY = Path(__file__).with_name("ask_gateway.py")
@@ -70,7 +70,7 @@ def test_the_package_installs_from_a_git_url_and_runs_the_tour(tmp_path):
 def test_the_wheel_has_the_files_of_the_dashboard(wheel):
     with zipfile.ZipFile(wheel) as archive:
         names = set(archive.namelist())
-    assert {f"bankd/node/static/{name}" for name, _ in FILES.values()} <= names
+    assert {f"bankd/node/monitor/static/{name}" for name, _ in FILES.values()} <= names
 
 
 def test_the_readme_on_a_package_index_has_no_relative_links(wheel):

@@ -16,10 +16,10 @@ from trio.testing import memory_stream_pair, open_stream_to_socket_listener
 
 from bankd.config.settings import Config, LogSection
 from bankd.errors import ConfigInvalid, Exit
-from bankd.node.audit import log as audit_log
-from bankd.node.error_text import TEXT_CHARS_MAX, describe_error, innermost, peer_host, quoted
+from bankd.node.admission.audit import log as audit_log
+from bankd.node.io.error_text import TEXT_CHARS_MAX, describe_error, innermost, peer_host, quoted
+from bankd.node.io.transport import TcpTransport
 from bankd.node.serve import run
-from bankd.node.transport import TcpTransport
 from bankd.process.logging_setup import (
     LINES_PER_SECOND_MAX,
     LOGGERS,

@@ -7,7 +7,7 @@ import pytest
 
 from bankd.demo.local_cluster import Process
 from bankd.errors import Exit
-from bankd.node.links import RETRY_S_MAX
+from bankd.node.peers.links import RETRY_S_MAX
 from tests.processes.clusters import N1, N2, status_of
 from tests.processes.waiting import GIVE_UP_S, expect, wait_until
 

@@ -17,7 +17,7 @@ from bankd.gateway.health import HealthService, probe_until_cancelled
 from bankd.gateway.pages import gateway_pages
 from bankd.gateway.rpc_handlers import RpcHandlers
 from bankd.http.pages import Request
-from bankd.node.encryption import Encryption
+from bankd.node.io.encryption import Encryption
 from bankd.tls import chain as chain_module
 from bankd.tls.chain import SECONDS_PER_DAY, begin_handshake
 from bankd.tls.credentials import CertificateFiles, Credentials

@@ -15,7 +15,7 @@ def run(program):
 
 
 def test_no_program_loads_opentelemetry_while_tracing_is_off():
-    modules = "bankctl.cli, bankd.cli, bankd.client, bankd.gateway.serve, bankd.node.pages, bankd.node.serve"
+    modules = "bankctl.cli, bankd.cli, bankd.client, bankd.gateway.serve, bankd.node.monitor.pages, bankd.node.serve"
     assert run(f"import sys, {modules}; print([name for name in sys.modules if 'opentelemetry' in name])") == "[]"
 
 

@@ -97,7 +97,7 @@ class Ticks:
 
     def restart(self, now_ns: int, should_wake_ns: int) -> None:
         """The process was suspended until now. The ticks until it should have woken fall now, and the next one a period later. The others are
-        lost (node/ticks.py).
+        lost (node/driver/ticks.py).
         """
         if now_ns >= should_wake_ns + self._period_ns:
             fallen = (should_wake_ns - self._taken_until_ns) // self._period_ns

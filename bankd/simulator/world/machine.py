@@ -345,7 +345,7 @@ class Machine:
 
     def delete_files(self, paths: Iterable[Path]) -> None:
         """An operator stops the node, deletes damaged history files and the id index, and starts it. So a leader refills it. A real node only fetches
-        the files (node/history_repair.py)."""
+        the files (node/tasks/history_repair.py)."""
         self.end("damaged history", power=False, for_ns=SUPERVISOR_NS)
         for path in paths:
             if path.name in self.disk.listdir(path.parent):

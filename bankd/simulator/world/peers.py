@@ -1,11 +1,11 @@
-"""How a simulated process chooses its peers, with the product's own address book and handshake (node/acceptor.py, links.py)."""
+"""How a simulated process chooses its peers, with the product's own address book and handshake (node/tasks/acceptor.py, links.py)."""
 
 from collections.abc import Collection
 
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
-from bankd.node.address_book import AddressBook
-from bankd.node.data_loss import KnownPeers
+from bankd.node.peers.address_book import AddressBook
+from bankd.node.peers.data_loss import KnownPeers
 from bankd.simulator.world.network import address_of
 from bankd.snapshot.start import Opened
 from bankd.types import DirectoryId, NodeId

@@ -1,4 +1,4 @@
-"""One process of a simulated node. It drives a replica as `bankd/node/loop.py` does (docs/overview.md).
+"""One process of a simulated node. It drives a replica as `bankd/node/driver/loop.py` does (docs/overview.md).
 
 A turn steps all waiting events, asks the replica once for its effects, and carries them out. Messages that depend on a write
 are sent when it is durable. A completed write takes a turn only if Raft asks for it. Turns take no time, but an event may
@@ -34,7 +34,7 @@ from bankd.core.replica.events import (
 )
 from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import DiskFull, NodeRemoved, Refusal
-from bankd.node.data_loss import end_refill, find_data_loss
+from bankd.node.peers.data_loss import end_refill, find_data_loss
 from bankd.simulator.world.clocks import Ticks
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.disk_work import LogWriter, run_jobs

@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.core.raft.core import Raft
-from bankd.node import ticks
+from bankd.node.driver import ticks
 from bankd.simulator.world.clocks import Ticks
 from tests.simulator.world.clusters import MS, noted, plan
 

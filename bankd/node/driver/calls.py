@@ -1,0 +1,74 @@
+"""Calls that wait for an answer: where the answer goes, and about how long it will be."""
+
+import logging
+from typing import Final
+
+import trio
+
+from bankd.auth.roles import check_call
+from bankd.core.ledger.queries import ListAccounts, ListChanges, ListTransfers
+from bankd.core.replica.effects import Result
+from bankd.errors import Refusal
+from bankd.node.admission.access import PresentRights
+from bankd.node.admission.audit import Note
+from bankd.node.io.sender import FrameSender
+from bankd.types import frozen
+from bankd.wire.requests import Read, ReadSnapshot, Request, Write
+from bankd.wire.snapshot_codec import PART_BYTES_MAX
+
+log = logging.getLogger("bankd.node.calls")
+
+ANSWER_BYTES: Final = 128  # of most answers, with their frame
+RECORD_BYTES_MAX: Final = 192  # of an account on a page: its id takes 128 at most
+TRANSFER_BYTES: Final = 256  # of most transfers in a history: texts may make them four times as long
+WRITE_SHRINKS: Final = 16  # a batch's answer takes a byte a row, and some more for the rows that were refused
+
+
+@frozen
+class PendingCall:
+    """Where the answer of one call goes, what was asked, and what is expected of the answer."""
+
+    sender: FrameSender
+    call_id: int
+    method: int
+    request: Request
+    answer_bytes: int
+    note: Note | None = None  # gets the answer, for the log
+    rights: PresentRights | None = None  # of the caller, if it needs them for the answer, too
+
+    def check_rights(self) -> Refusal | None:
+        """Return why the caller may not have the answer now, or None. It may have been revoked while the call waited."""
+        return None if self.rights is None else check_call(self.rights(), self.method)
+
+
+class InternalCall:
+    """A call that the node itself makes. Its answer is logged, unless it is `quiet`."""
+
+    def __init__(self, *, quiet: bool = False) -> None:
+        self.result: Result | None = None
+        self._quiet = quiet
+        self._answered = trio.Event()
+
+    def answer(self, result: Result) -> None:
+        if not self._quiet:
+            log.info("own_call_answered result=%s", result)
+        self.result = result
+        self._answered.set()
+
+    async def wait_answered(self) -> None:
+        await self._answered.wait()
+
+
+def answer_bytes(request: Request) -> int:
+    """Estimate the length of an answer. The sum limits how much one connection may ask for at a time."""
+    if isinstance(request, Write):
+        return ANSWER_BYTES + len(request.raw) // WRITE_SHRINKS
+    if not isinstance(request, Read):
+        return ANSWER_BYTES + PART_BYTES_MAX if isinstance(request, ReadSnapshot) else ANSWER_BYTES
+    query = request.query
+    if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
+        return ANSWER_BYTES
+    # A call that waits mostly gets a single change, much later. It must not keep the connection from taking other calls meanwhile.
+    if request.wait_ms:
+        return 1
+    return ANSWER_BYTES + query.limit * (RECORD_BYTES_MAX if isinstance(query, ListAccounts) else TRANSFER_BYTES)

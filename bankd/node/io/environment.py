@@ -1,0 +1,189 @@
+"""What a node uses of its machine: sockets, files, clocks, randomness, and the limits of its process.
+
+The program fills an `Environment` with the real ones, a test with streams and disks in memory.
+"""
+
+import os
+import socket
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol
+
+import attrs
+import trio
+from trio_util import move_on_when
+
+from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import DiskFailed
+from bankd.node.io.disk import Committer, OnDurable, OnFailed
+from bankd.node.io.resolver import LookUp, Resolver
+from bankd.node.io.sender import AutoResetEvent
+from bankd.node.io.sockets import connect_tcp, listen_tcp
+from bankd.node.io.tls_stream import TlsStream
+from bankd.node.io.transport import Poller, TcpPoller, Transport
+from bankd.process.descriptors import raise_open_files_max
+from bankd.process.memory import Memory, read_memory
+from bankd.process.service_manager import ServiceManager
+from bankd.snapshot.start import Opened
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.log.group_commit import GroupCommit
+from bankd.storage.log.wal import Wal
+
+CLOSE_S_MAX: Final = 5.0  # far beyond any fsync of a disk that works
+
+if TYPE_CHECKING:
+    from outcome import Outcome  # trio's own way to hand over what a thread returned or raised
+
+
+class Random(Protocol):
+    def below(self, bound: int) -> int: ...
+
+
+class WorkerThread(Protocol):
+    """Makes calls that may block, one at a time, outside the event loop: those on snapshot files."""
+
+    async def run(self, call: Callable[[], None]) -> None:
+        """Make the call and wait for it; raises what it raises.
+
+        Cancellation: immediate; a call in progress continues.
+        """
+
+    async def close(self) -> None:
+        """Wait for a cancelled call that is still running.
+
+        Raises DiskFailed: it does not end.
+        """
+
+
+@attrs.frozen
+class Environment:
+    """`new_u64` draws what must not repeat, `random` what only has to differ between nodes. `cluster_version_max`: see
+    `core.versions`."""
+
+    listen: Callable[[str], Awaitable[list[trio.abc.Listener[Transport]]]]
+    connect: Callable[[str], Awaitable[Transport | TlsStream]]
+    poller: Callable[[], Poller]
+    disk: Disk
+    read_disk: Callable[[Callable[[], Opened], trio.Event], Awaitable[Opened | None]]
+    commit: Callable[[Wal, OnDurable, OnFailed], Committer]
+    worker_thread: Callable[[], WorkerThread]
+    close: Callable[[Committer], Awaitable[None]]
+    read_supplies: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
+    wall_ns: Callable[[], int]
+    random: Random
+    new_u64: Callable[[], int]
+    open_files_max: Callable[[], int]
+    cluster_version_max: int = CLUSTER_VERSION_NEWEST
+    history_file_rows: int = FILE_ROWS  # the same on every node
+    service_manager: ServiceManager = ServiceManager()  # noqa: RUF009
+    reload: AutoResetEvent = attrs.field(
+        factory=AutoResetEvent
+    )  # set on SIGHUP: read files again that may have changed
+
+
+class SystemRandom:
+    """Randomness from the operating system; elections need no reproducible draws outside a simulation."""
+
+    def below(self, bound: int) -> int:
+        """A number from 0 up to, not including, `bound`."""
+        return random_u64() % bound
+
+
+def random_u64() -> int:
+    return int.from_bytes(os.urandom(8), "little")
+
+
+async def read_in_thread(open_disk: Callable[[], Opened], shutdown: trio.Event) -> Opened | None:
+    """Call `open_disk` in a thread, because a long log takes a while and a disk may hang; return None if `shutdown` is set first.
+
+    The process does not wait for the thread at its end: to the disk that is a kill like any other.
+
+    Cancellation: immediate; the thread is left to itself.
+    """
+    token, is_read = trio.lowlevel.current_trio_token(), trio.Event()
+    outcomes: list[Outcome[Opened]] = []
+
+    def deliver(outcome: "Outcome[Opened]") -> None:
+        outcomes.append(outcome)
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(is_read.set)
+
+    trio.lowlevel.start_thread_soon(open_disk, deliver, name="start")
+    async with move_on_when(shutdown.wait):
+        await is_read.wait()
+    return outcomes[0].unwrap() if outcomes else None
+
+
+async def read_supplies_in_thread(path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
+    """Bytes that this process may still write on the file system of `path`, and its memory. A file system that hangs hangs this.
+
+    Cancellation: immediate; the question is left to its thread.
+
+    Raises:
+      DiskFailed: the file system does not say.
+    """
+
+    def read() -> tuple[int, Memory | None]:
+        return OsDisk().free_bytes(Path(path)), read_memory(memory_limit_bytes)
+
+    return await trio.to_thread.run_sync(read, abandon_on_cancel=True)
+
+
+def start_group_commit(wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> Committer:
+    return GroupCommit(wal, on_durable=on_durable, on_failed=on_failed)
+
+
+class TrioWorkerThread:
+    """A thread of trio's at a time."""
+
+    def __init__(self) -> None:
+        self._limiter = trio.CapacityLimiter(1)
+
+    async def run(self, call: Callable[[], None]) -> None:
+        await trio.to_thread.run_sync(call, limiter=self._limiter, abandon_on_cancel=True)
+
+    async def close(self) -> None:
+        """Cancellation: shielded, for CLOSE_S_MAX at most."""
+        with trio.move_on_after(CLOSE_S_MAX, shield=True) as patience:
+            async with self._limiter:
+                pass
+        if patience.cancelled_caught:
+            raise DiskFailed(f"the disk did not finish with a snapshot within {CLOSE_S_MAX:.0f} s (is it hung?)")
+
+
+async def close_in_thread(committer: Committer) -> None:
+    """Let the log finish what it was given, but not forever: a disk that hangs must not keep the process.
+
+    Cancellation: shielded, for CLOSE_S_MAX at most.
+
+    Raises:
+      DiskFailed: the last write did not become durable in time; nothing that waited for it was acknowledged.
+    """
+    with trio.move_on_after(CLOSE_S_MAX, shield=True) as patience:
+        await trio.to_thread.run_sync(committer.close, abandon_on_cancel=True)
+    if patience.cancelled_caught:
+        raise DiskFailed(f"the disk did not finish its last write within {CLOSE_S_MAX:.0f} s (is it hung?)")
+
+
+def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
+    """For one run of trio, in which `look_up` answers for the names of all hosts from now on. It may block."""
+    trio.socket.set_custom_hostname_resolver(Resolver(look_up))
+    return Environment(
+        listen=listen_tcp,
+        connect=connect_tcp,
+        poller=TcpPoller,
+        disk=OsDisk(),
+        read_disk=read_in_thread,
+        commit=start_group_commit,
+        worker_thread=TrioWorkerThread,
+        close=close_in_thread,
+        read_supplies=read_supplies_in_thread,
+        wall_ns=time.time_ns,
+        random=SystemRandom(),
+        new_u64=random_u64,
+        open_files_max=raise_open_files_max,
+        service_manager=ServiceManager.from_environment(),
+    )

@@ -1,0 +1,247 @@
+"""Send the frames of one connection: the one writer that a trio stream may have.
+
+Any task may `push`, and never waits. Frames gather until a flush, and leave in one send. A
+flush writes straight to the socket when the kernel has room, which is nearly always: the task
+after it, and a turn of the scheduler, are needed only for what did not fit.
+
+What the other side does not take piles up here, and is bounded four times (tests/FAULTS.md, N07):
+- the connection's reader takes no more requests while it is `congested`: by what waits to be
+  sent, and by the answers that are expected for earlier requests;
+- a connection that takes nothing for several seconds is closed by `Connections.close_dead`;
+- beyond `bytes_max` it is closed immediately;
+- beyond UNCOUNTED_BYTES it counts for the limit of all connections together (buffers.py).
+
+On an encrypted connection frames are encrypted when they leave, in the order in which they leave.
+
+Invariant: bytes reach the stream in the order of the pushes: nothing is written past a send in progress.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from bankd.node.io.tls_stream import TlsStream
+from bankd.node.io.transport import Transport
+from bankd.wire.frames import FrameKind, encode_frame
+
+CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
+# Of one send by the task. A connection that takes that much between two checks is not stalled.
+PIECE_BYTES: Final = 64 * 1024
+UNCOUNTED_BYTES: Final = 16 * 1024  # so most pushes cost no counting
+_WOKEN: Final = trio.lowlevel.Abort.SUCCEEDED
+
+
+class AutoResetEvent:
+    """An event that one task waits for again and again.
+
+    Setting it twice wakes the task once, and an event that is set before the wait is not lost. Every call under load and every outbox
+    that fills up goes through such an event. A new `trio.Event` for each wait takes 7% more processor time, trio-util's `AsyncBool` twice
+    as much.
+    """
+
+    def __init__(self) -> None:
+        self._set = False
+        self._sleeper: trio.lowlevel.Task | None = None
+
+    def set(self) -> None:
+        """Wake the waiter now, or the next one immediately. Never blocks; not for other threads."""
+        self._set = True
+        if self._sleeper is not None:
+            trio.lowlevel.reschedule(self._sleeper)
+            self._sleeper = None
+
+    async def wait(self) -> None:
+        """Sleep until `set` was called since the last return, and clear it.
+
+        Always a checkpoint. Cancellation: nothing is lost, the next wait returns immediately if `set` came in between.
+        """
+        if self._set:
+            self._set = False
+            await trio.lowlevel.checkpoint()
+            return
+        assert self._sleeper is None, "one waiter only"
+        self._sleeper = trio.lowlevel.current_task()
+
+        def abort(_raise_cancel: object) -> trio.lowlevel.Abort:
+            self._sleeper = None
+            return _WOKEN
+
+        await trio.lowlevel.wait_task_rescheduled(abort)
+        self._set = False
+
+
+def no_limit() -> None:
+    """The `on_growth` of a connection whose buffers are not counted."""
+
+
+class FrameSender:
+    def __init__(self, stream: Transport | TlsStream, *, bytes_max: int, caller: str = "") -> None:
+        """`caller` is who gets the answers (caller_limits.py)."""
+        self.caller = caller
+        self.scope = trio.CancelScope()  # to cancel it closes the connection
+        self.closed = False
+        self.expected_bytes = 0  # estimated size of the answers still due
+        self.expected_write_bytes = 0  # the part of them that answers writes
+        self.forwarded_calls = 0  # that another node has not answered yet
+        self.writes_stall = False  # no write was answered for STALL_S (connection.py), and none since
+        self.tls = stream.session if isinstance(stream, TlsStream) else None
+        self.transport = stream.transport if isinstance(stream, TlsStream) else stream
+        self.on_growth: Callable[[], None] = no_limit  # a buffer of the connection has grown, and is not small
+        self._bytes_max = bytes_max
+        self._uncounted_bytes = min(bytes_max, UNCOUNTED_BYTES)
+        self._sent_bytes = 0  # of the chunk that the task is sending, and so still keeps
+        self._frames: list[bytes] = []
+        self._left_over = b""  # of a flush, ready for the stream: it leaves before the frames
+        self._bytes = 0
+        self._wake = AutoResetEvent()
+        self._sending = False  # the task has bytes in its hands
+        self._finishing = False
+        self._uncongested = AutoResetEvent()
+        self._uncongested_wanted = False  # a task waits in `wait_uncongested`
+        self._taken = False  # the other side took a piece from the task since the last round
+        self._stalled_checks = 0
+
+    @property
+    def pending_bytes(self) -> int:
+        """Queued and not yet taken by the kernel."""
+        return self._bytes
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory that its frames take."""
+        return self._bytes + self._sent_bytes
+
+    @property
+    def busy(self) -> bool:
+        """Whether there is anything to be sent, or to be answered yet."""
+        return self._bytes + self.expected_bytes + self.forwarded_calls > 0
+
+    @property
+    def congested(self) -> bool:
+        """Whether no more requests should be taken in for now."""
+        return self._bytes + self.expected_bytes > CONGESTED_BYTES
+
+    @property
+    def congested_by_writes(self) -> bool:
+        """Whether it would not be `congested` without the writes that wait for an answer."""
+        return self.congested and self._bytes + self.expected_bytes - self.expected_write_bytes <= CONGESTED_BYTES
+
+    def expect_answer(self, size: int, is_write: bool) -> None:
+        """A call was accepted here: about so many bytes will answer it."""
+        self.expected_bytes += size
+        if is_write:
+            self.expected_write_bytes += size
+
+    def end_expected_answer(self, size: int, is_write: bool) -> None:
+        """The call is answered."""
+        self.expected_bytes -= size
+        if is_write:
+            self.expected_write_bytes -= size
+
+    def push(self, frame: bytes) -> bool:
+        """Queue one frame for the next flush. Returns False if the connection is closed, or closes now because its outbox is full."""
+        if self.closed:
+            return False
+        self._frames.append(frame)
+        self._bytes += len(frame)
+        return self._bytes <= self._uncounted_bytes or self._relieve()
+
+    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
+        """Queue the answer to a call."""
+        self.push(encode_frame(kind, method, call_id, body, flags=flags))
+
+    def flush(self) -> None:
+        """Send what is queued, now or as soon as the kernel has room. Never waits."""
+        if self._frames and not self._left_over and not self._sending and not self.closed:
+            chunk = self._take()
+            written = self.transport.send_now(chunk)
+            self._bytes -= written
+            if written < len(chunk):
+                self._left_over = chunk[written:]
+                self._wake.set()
+        if self._uncongested_wanted:
+            self._signal_uncongested()
+
+    async def wait_uncongested(self) -> None:
+        """Sleep while `congested`. For one task. Cancellation: nothing is lost."""
+        self._uncongested_wanted = True
+        try:
+            while self.congested:
+                await self._uncongested.wait()
+        finally:
+            self._uncongested_wanted = False
+
+    def count_stalled_checks(self) -> int:
+        """Return at how many checks in a row the other side had taken nothing of what waits for it. Called once a second."""
+        stalled = self._sending and not self._taken
+        self._taken = False
+        self._stalled_checks = self._stalled_checks + 1 if stalled else 0
+        return self._stalled_checks
+
+    def close(self) -> None:
+        """Close the connection immediately: what is queued is lost."""
+        self.closed = True
+        self._frames.clear()
+        self._left_over = b""
+        self.scope.cancel()
+
+    def finish(self) -> None:
+        """Send what is queued, then end the connection."""
+        self._finishing = True
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Send what flushes left over, until closed or finished.
+
+        Raises:
+          trio.BrokenResourceError: the other side is gone.
+
+        Cancellation: half a frame may have been sent, so the connection must be closed, and is marked so.
+        """
+        try:
+            while True:
+                while self._left_over or self._frames:
+                    chunk, self._left_over = self._left_over or self._take(), b""
+                    await self._send(memoryview(chunk))
+                    del chunk  # otherwise it stays in memory until the next one
+                if self._finishing:
+                    return
+                await self._wake.wait()
+        finally:
+            self.closed = True
+            self.scope.cancel()
+
+    async def _send(self, chunk: memoryview) -> None:
+        self._sending = True
+        for start in range(0, len(chunk), PIECE_BYTES):
+            piece = chunk[start : start + PIECE_BYTES]
+            await self.transport.send_all(piece)
+            self._bytes -= len(piece)
+            self._sent_bytes += len(piece)
+            self._taken = True
+            self._signal_uncongested()
+        self._sending, self._sent_bytes = False, 0
+
+    def _take(self) -> bytes:
+        """All frames, as the stream gets them."""
+        chunk, self._frames = b"".join(self._frames), []  # a single one is not copied
+        if self.tls is None:
+            return chunk
+        encrypted = self.tls.send(chunk)
+        self._bytes += len(encrypted) - len(chunk)
+        return encrypted
+
+    def _relieve(self) -> bool:
+        """Close the connection if it is beyond its limit even after a flush. Otherwise report that it has grown."""
+        if self._bytes > self._bytes_max:
+            self.flush()
+        if self._bytes > self._bytes_max:
+            self.close()
+        else:
+            self.on_growth()
+        return not self.closed
+
+    def _signal_uncongested(self) -> None:
+        if self._uncongested_wanted and not self.congested:
+            self._uncongested.set()

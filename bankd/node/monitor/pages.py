@@ -1,0 +1,118 @@
+"""The pages of a node (bankd/http/pages.py says how to add one), and the HTTP side that serves them from the start of the process on."""
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+
+import anyio
+import trio
+from anyio.abc import ByteStream
+
+from bankd.auth.roles import Rights
+from bankd.http.metrics import metrics_page
+from bankd.http.pages import Page, Request, Response, json_response, refuse, text_response
+from bankd.http.server import HttpServer
+from bankd.node.admission.access import Access
+from bankd.node.io.encryption import Encryption
+from bankd.node.monitor.dashboard import Dashboard, static_pages
+from bankd.node.monitor.health import STARTING, Health
+from bankd.node.monitor.metrics import node_metrics
+from bankd.node.monitor.status_page import status_object
+from bankd.node.tasks.run import Listeners
+from bankd.tls.names import CertificateName
+
+log = logging.getLogger("bankd.node.pages")
+
+
+def node_pages(health: Health, encryption: Encryption, dashboard: Dashboard) -> Mapping[str, Page]:
+    def status(request: Request) -> Response:
+        if health.node is None:
+            return refuse(STARTING)
+        view = health.node.view
+        return json_response(status_object(view.status(), view.members()))
+
+    def events(request: Request) -> Response:
+        return refuse(STARTING) if health.node is None else Response(dashboard.follow(), "text/event-stream")
+
+    return {
+        **static_pages(),
+        "/events": events,
+        "/livez": lambda request: _verdict(health.why_stuck()),
+        "/readyz": lambda request: _verdict(health.why_not_ready()),
+        "/status": status,
+        "/metrics": metrics_page(
+            lambda: () if health.node is None else node_metrics(health.node, encryption.first_expiry())
+        ),
+    }
+
+
+def _verdict(why_not: str) -> Response:
+    return text_response(why_not, 503) if why_not else text_response("ok")
+
+
+@asynccontextmanager
+async def serving_pages(
+    address: str,
+    listen: Callable[[str], Awaitable[Listeners | None]],
+    encryption: Encryption,
+    access: Access,
+    health: Health,
+    wall_ns: Callable[[], int],
+) -> AsyncIterator[None]:
+    """Serve the pages while the block runs. If `listen` returns None, the process is about to end.
+
+    Raises:
+      AddressUnusable: `listen` cannot have its address.
+    """
+    listeners = await listen(address) or []
+
+    async def find_rights(token: str, owner: CertificateName | None) -> Rights | None:
+        return access.rights_by(token, owner)
+
+    dashboard = Dashboard(health, wall_ns)
+    server = HttpServer(node_pages(health, encryption, dashboard), find_rights, encryption.accepting_context)
+    log.info("pages_served address=%s", address)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(dashboard.run)
+        for listener in listeners:
+            nursery.start_soon(server.run, partial(_accept, listener))
+        try:
+            yield
+        finally:
+            nursery.cancel_scope.cancel()
+            with trio.CancelScope(shield=True):
+                for listener in listeners:
+                    await listener.aclose()
+
+
+async def _accept(listener: trio.abc.Listener[trio.abc.Stream]) -> ByteStream:
+    return TrioStream(await listener.accept())
+
+
+class TrioStream(ByteStream):
+    """A stream of trio as one of anyio."""
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream
+
+    async def receive(self, max_bytes: int = 65536) -> bytes:
+        try:
+            data = await self._stream.receive_some(max_bytes)
+        except trio.BrokenResourceError:
+            raise anyio.BrokenResourceError from None
+        if not data:
+            raise anyio.EndOfStream
+        return bytes(data)
+
+    async def send(self, item: bytes) -> None:
+        try:
+            await self._stream.send_all(item)
+        except trio.BrokenResourceError:
+            raise anyio.BrokenResourceError from None
+
+    async def send_eof(self) -> None:
+        raise NotImplementedError("HTTP needs none")
+
+    async def aclose(self) -> None:
+        await self._stream.aclose()

@@ -1,0 +1,63 @@
+"""Ask the other nodes for their status, over the links that this node has to them anyway."""
+
+from typing import Final
+
+import trio
+
+from bankd.errors import ProtocolError
+from bankd.node.driver.node import Node
+from bankd.node.peers.links import PeerLink
+from bankd.status import NodeStatus
+from bankd.wire.frames import Frame, FrameKind
+from bankd.wire.methods import Method
+from bankd.wire.status_codec import decode_node_status
+
+ANSWER_S_MAX: Final = 0.5  # a running node answers immediately
+
+REQUEST: Final = Frame(FrameKind.REQUEST, 0, Method.GET_NODE_STATUS, int(ANSWER_S_MAX * 1000), 0, b"")
+
+
+class ThisNode:
+    """In the place of a caller's connection: the answers go to the `note` of each call."""
+
+    caller = ""
+    forwarded_calls = 0
+
+    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
+        pass
+
+    def flush(self) -> None:
+        pass
+
+
+async def peer_statuses(node: Node) -> list[NodeStatus]:
+    """Return what the nodes that answer within ANSWER_S_MAX say about themselves."""
+    answers: list[object] = []
+    all_answered = trio.Event()
+    asked: list[PeerLink] = []
+
+    def take(answer: object) -> None:
+        answers.append(answer)
+        if len(answers) == len(asked):
+            all_answered.set()
+
+    deadline_s = trio.current_time() + ANSWER_S_MAX
+    for link in node.links.values():
+        if link.forward(REQUEST, ThisNode(), deadline_s, take) is None:
+            asked.append(link)
+    for link in asked:
+        link.flush()
+    if asked:
+        with trio.move_on_after(ANSWER_S_MAX):
+            await all_answered.wait()
+    return [status for answer in answers if (status := _status_in(answer)) is not None]
+
+
+def _status_in(answer: object) -> NodeStatus | None:
+    """None: the node refused to answer, as when it shuts down, or what it says cannot be read."""
+    if not isinstance(answer, Frame):
+        return None
+    try:
+        return decode_node_status(answer.body)
+    except ProtocolError:
+        return None

@@ -1,0 +1,136 @@
+"""The tasks of a running node, and their graceful shutdown.
+
+    node nursery ── loop · receiver · timers · supplies · connections · snapshots    any failure ends the process
+       ├ links nursery ── one link per peer, as they come and go   restarts inside, with pauses
+       ├ gossiper ── one connection per address               each costs only itself
+       └ handler nursery ── one task per connection
+          └ accept nursery ── listeners                       cancelled first at shutdown
+
+Shutdown is in this order: accept no new connections, transfer leadership, refuse new calls, finish those in progress. A leader that just
+stopped would cost its cluster an election timeout, so it transfers its leadership first and serves meanwhile. If a change of the
+members aborted the transfer, the node tries once more. All steps share `limits.drain_timeout`. Calls that are not finished by then
+get no answer: their callers see a lost connection.
+"""
+
+import logging
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+import trio
+from trio_util import periodic
+
+from bankd.config import Config
+from bankd.core.replica.events import AgeWanted
+from bankd.node.driver.loop import monotonic_ns
+from bankd.node.driver.node import Node
+from bankd.node.driver.snapshots import run_jobs
+from bankd.node.io.environment import Environment, WorkerThread
+from bankd.node.io.transport import Transport
+from bankd.node.tasks.acceptor import Acceptor
+from bankd.node.tasks.clock_watch import watch_clock
+from bankd.node.tasks.gossiper import Gossiper
+from bankd.node.tasks.history_repair import repair_history
+from bankd.node.tasks.readiness import report_readiness
+from bankd.node.tasks.supply_watch import watch_supplies
+from bankd.node.tasks.watched_files import watch_files
+from bankd.snapshot.start import tick_s
+
+log = logging.getLogger("bankd.node.tasks")
+
+LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
+LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
+LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # consensus itself gives a transfer no longer
+
+AGE_REFRESH_S: Final = 1.0  # a stale read of a healthy node is at most so old; it costs a tenth of the heartbeats
+HISTORY_CHECK_S: Final = 60.0  # one history file; 10 million transfers have 38
+
+Listeners = list[trio.abc.Listener[Transport]]
+
+
+async def run_tasks(
+    config: Config,
+    environment: Environment,
+    refresh: Mapping[str, Callable[[], None]],
+    node: Node,
+    worker_thread: WorkerThread,
+    gossiper: Gossiper,
+    acceptor: Acceptor,
+    listeners: Listeners,
+    shutdown: trio.Event,
+    on_started: Callable[[Node], None],
+) -> None:
+    async with trio.open_nursery() as core:
+        core.start_soon(node.loop.run)
+        core.start_soon(_tick, node, tick_s(config))
+        core.start_soon(node.receiver.run)
+        core.start_soon(node.spare_appends.run)
+        core.start_soon(watch_supplies, config, environment, node)
+        core.start_soon(watch_clock, node)
+        core.start_soon(acceptor.check_connections)
+        core.start_soon(watch_files, refresh, worker_thread, environment.reload)
+        core.start_soon(gossiper.run)
+        core.start_soon(report_readiness, node, environment.service_manager)
+        for jobs in (*node.snapshot_manager.job_queues, node.refill_jobs, node.book.known_peers.jobs):
+            core.start_soon(run_jobs, jobs, worker_thread.run)
+        core.start_soon(_check_history, node)
+        core.start_soon(_refresh_age, node)
+        core.start_soon(repair_history, node, worker_thread.run)
+        async with trio.open_nursery() as links:
+            links.start_soon(node.members.run)
+            async with trio.open_nursery() as handlers:  # ends after the accepting, with a deadline
+                async with trio.open_nursery() as accepting:  # cancelled first: no new connections
+                    accepting.start_soon(
+                        partial(trio.serve_listeners, acceptor.serve, listeners, handler_nursery=handlers)
+                    )
+                    on_started(node)
+                    await shutdown.wait()
+                    accepting.cancel_scope.cancel()
+                await _drain(config, node, acceptor)
+                await gossiper.leave()
+                handlers.cancel_scope.deadline = trio.current_time() + LAST_ANSWERS_S_MAX
+            links.cancel_scope.cancel()
+        core.cancel_scope.cancel()
+
+
+async def _tick(node: Node, period_s: float) -> None:
+    """Tick until cancelled."""
+    ticks = node.loop.ticks
+    ticks.start(monotonic_ns(), period_s)
+    while True:
+        node.counters.event_loop_delay.add(await ticks.wait_due())
+        node.tick()
+
+
+async def _refresh_age(node: Node) -> None:
+    async for _ in periodic(AGE_REFRESH_S):
+        node.loop.post(AgeWanted())
+
+
+async def _check_history(node: Node) -> None:
+    async for _ in periodic(HISTORY_CHECK_S):
+        node.snapshot_manager.history.check_later()
+
+
+async def _drain(config: Config, node: Node, acceptor: Acceptor) -> None:
+    """Drain, and return when every connection is about to close after its last answer, within the drain timeout.
+
+    Cancellation: immediate; callers of calls in progress get no answer.
+    """
+    timeout_s = config.limits.drain_timeout_s
+    deadline_s = trio.current_time() + timeout_s
+    patience_s = min(
+        LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS * config.raft.election_timeout_s, LEADERSHIP_TRANSFER_SHARE * timeout_s
+    )
+    raft = node.replica.raft
+    was_changing = raft.configuration_index > raft.commit_index
+    if node.replica.leads and node.links:
+        await node.transfer_leadership(patience_s)
+    if node.replica.leads and node.links and was_changing:
+        await node.transfer_leadership(min(patience_s, deadline_s - trio.current_time()))
+    node.draining = True
+    node.tick()  # from now on there is one each time
+    acceptor.send_goaway()
+    with trio.CancelScope(deadline=deadline_s):
+        await node.drained.wait()
+    acceptor.finish()

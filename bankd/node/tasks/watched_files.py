@@ -1,0 +1,37 @@
+"""Load files again when they change: certificates, and callers."""
+
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import trio
+
+from bankd.errors import NodeError
+from bankd.node.io.environment import WorkerThread
+from bankd.node.io.sender import AutoResetEvent
+from bankd.process.logging_setup import RateLimitedLog
+
+log = logging.getLogger("bankd.node.watched_files")
+
+CHECK_INTERVAL_S: Final = (
+    2.0  # callers count at the second check after a change, and docs/security.md promises 5 seconds
+)
+
+
+async def watch_files(refresh: Mapping[str, Callable[[], None]], worker: WorkerThread, reload: AutoResetEvent) -> None:
+    """Until cancelled, call these functions: after `reload` immediately, otherwise every CHECK_INTERVAL_S.
+
+    Each loads its files again if they have changed. If it fails, the old content stays in use, and the reason is logged under the
+    function's name in `refresh`.
+    """
+    failures = {name: RateLimitedLog(log, trio.current_time, lines_max=1) for name in refresh}
+    while refresh:
+        with trio.move_on_after(CHECK_INTERVAL_S):
+            await reload.wait()
+        for name, load in refresh.items():
+            try:
+                await worker.run(load)
+            except NodeError as error:
+                failures[name].warning("file_not_loaded what=%s why=%r", name, str(error))
+            else:
+                failures[name].forget()
