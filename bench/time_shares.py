@@ -33,6 +33,8 @@ PARTS: Final = {
     "trio/": "trio: tasks, deadlines",
     "bankd/grpc_server/": "`grpc_server`: HTTP/2",
     "bankd/gateway/": "`gateway`: gRPC methods",
+    "bankd/grpc_api/": "`gateway`: gRPC methods",
+    "bankd/node/grpc/": "`gateway`: gRPC methods",
     "bankd/client/": "`client`: calls to nodes",
     "bankd/node/": "`node`: connections, the loop",
     "bankd/wire/": "`wire`: encoding, decoding",

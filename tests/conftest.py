@@ -33,7 +33,7 @@ def pytest_collection_modifyitems(items):
     """
     for test in items:
         file = test.nodeid.partition("::")[0]
-        directory = file.rpartition("/")[0]
+        directory = "/".join(file.split("/")[:2])
         if directory in TOGETHER or "long" not in test.keywords:
             test.add_marker(pytest.mark.xdist_group(directory if directory in TOGETHER else file))
-    items.sort(key=lambda test: not test.nodeid.startswith(PROCESSES))
+    items.sort(key=lambda test: not test.nodeid.startswith(f"{PROCESSES}/"))

@@ -59,14 +59,18 @@ MAY_IMPORT = {
     },
     "client": VALUES | {"core.ledger", "tls", "tracing", "wire"},
     "grpc_server": frozenset({"address", "errors", "process.selector", "tls"}),
+    "grpc_api": VALUES | {"auth", "core.ledger", "grpc_server", "http", "node.io", "pb", "tls", "tracing", "wire"},
+    "node.grpc": VALUES
+    | CORE
+    | {"client", "config", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
     "gateway": VALUES
     | {
         "auth",
         "client",
-        "node",
+        "node.io",
         "config",
         "core.ledger",
-        "core.replica",
+        "grpc_api",
         "grpc_server",
         "http",
         "pb",
@@ -98,7 +102,19 @@ MAY_IMPORT = {
     | {"config", "node.peers.address_book", "node.peers.data_loss", "simulator.history", "snapshot", "storage", "wire"},
     "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
-    | {"config", "commandline", "demo", "file_errors", "gateway", "node", "offline", "process", "simulator", "tracing"},
+    | {
+        "config",
+        "commandline",
+        "demo",
+        "file_errors",
+        "gateway",
+        "grpc_api",
+        "node",
+        "offline",
+        "process",
+        "simulator",
+        "tracing",
+    },
     "cli": VALUES | {"commandline", "commands", "file_errors", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
@@ -118,7 +134,7 @@ MAY_IMPORT = {
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
     "bankd.client": ("drivers", "core"),
-    "bankd.node": ("serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
+    "bankd.node": ("grpc", "serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (
@@ -189,7 +205,8 @@ def violations(unit, package, source, excused=()):
 def modules():
     for file in sorted([*ROOT.glob("bankd/**/*.py"), *ROOT.glob("bankctl/**/*.py")]):
         top, *rest = file.relative_to(ROOT).with_suffix("").parts
-        unit = top if top == "bankctl" else ".".join(rest[: 2 if rest[0] in ("core", "simulator") else 1])
+        depth = 2 if rest[0] in ("core", "simulator") or rest[:2] == ["node", "grpc"] else 1
+        unit = top if top == "bankctl" else ".".join(rest[:depth])
         if unit not in ("pb", "__init__", "core.__init__", "simulator.__init__"):
             yield unit, file
 

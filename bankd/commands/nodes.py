@@ -24,7 +24,7 @@ def serve(options: argparse.Namespace) -> int:
     keep_stderr_from_blocking()
     serve_node: ServeNode | None = None
     if config.listen.grpc or config.listen.grpc_tls:
-        from bankd.gateway.node_server import serve_with_grpc  # gRPC takes long to load
+        from bankd.node.grpc.server import serve_with_grpc  # gRPC takes long to load
 
         serve_node = serve_with_grpc
     return run(config, serve_node, reload_log=partial(reload_logging, lambda: load(options, Role.NODE).config.log))
@@ -80,7 +80,7 @@ def check(options: argparse.Namespace) -> int:
             load_credentials(config)
             Access(config)
         if config.listen.grpc_tls:
-            from bankd.gateway.certificate import GRPC, ServerCertificate
+            from bankd.grpc_api.certificate import GRPC, ServerCertificate
 
             ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, protocols=GRPC)
         if config.gateway.listen_tls or not config.node.id:

@@ -26,8 +26,9 @@ from bankd.client.core.call_errors import closed_error, deadline_error
 from bankd.client.drivers.aio_driver import AioDriver, Together
 from bankd.client.options import ClientOptions
 from bankd.errors import BankError, Code, NotAllowed, Overloaded, Refusal
-from bankd.gateway.errors import TOKEN_NEEDED, to_refusal
-from bankd.gateway.service import Answer, BankGateway, Forget, nothing
+from bankd.gateway.service import BankGateway
+from bankd.grpc_api.backend import Answer, Forget, nothing
+from bankd.grpc_api.errors import TOKEN_NEEDED, to_refusal
 from bankd.grpc_server.rights import Standing
 from bankd.wire.methods import Method
 

@@ -1,25 +1,23 @@
 """The pages of a gateway for monitoring: health for load balancers and containers, figures for Prometheus."""
 
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from ssl import SSLContext
 from typing import Final
 
 import anyio
 from anyio.abc import SocketListener
-from prometheus_client import Metric
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily
 
-from bankd import __version__
 from bankd.address import split_address
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Code, Refusal
-from bankd.gateway.certificate import ServerCertificate
 from bankd.gateway.connections import CallerConnections
-from bankd.gateway.health import HealthService
-from bankd.gateway.rpc_handlers import RpcHandlers
-from bankd.http.metrics import certificate_metrics, histogram_family, metrics_page
+from bankd.grpc_api.certificate import ServerCertificate
+from bankd.grpc_api.health import HealthService
+from bankd.grpc_api.metrics import gateway_metrics
+from bankd.grpc_api.rpc_handlers import RpcHandlers
+from bankd.http.metrics import certificate_metrics, metrics_page
 from bankd.http.pages import Page, Request, Response, text_response
 from bankd.http.server import HttpServer
 from bankd.tls.chain import Certificate, why_expired
@@ -77,23 +75,6 @@ def gateway_pages(
             lambda: [*gateway_metrics(rpc_handlers, health), *certificate_metrics(first_expiry())]
         ),
     }
-
-
-def gateway_metrics(rpc_handlers: RpcHandlers, health: HealthService) -> Iterator[Metric]:
-    yield InfoMetricFamily("bank_gateway", "Version of this gateway.", {"version": __version__})
-    yield GaugeMetricFamily("bank_gateway_ready", "Whether a leader answers this gateway.", float(health.is_serving))
-    waiting = GaugeMetricFamily("bank_gateway_calls_waiting", "Calls that wait for an answer.", labels=["kind"])
-    for kind, count in rpc_handlers.waiting.items():
-        waiting.add_metric([kind], count)
-    calls = CounterMetricFamily(
-        "bank_gateway_calls",
-        "Answered calls. The result is ok, or the reason of an error.",
-        labels=["method", "result"],
-    )
-    for (method, result), count in rpc_handlers.answered.items():
-        calls.add_metric([method.name.lower(), result], count)
-    yield from (waiting, calls)
-    yield histogram_family("bank_gateway_call_seconds", "Duration of calls.", rpc_handlers.durations)
 
 
 @asynccontextmanager

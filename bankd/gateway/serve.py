@@ -27,11 +27,12 @@ from trio_util import move_on_when
 from bankd.client.options import ClientOptions, parse_endpoints
 from bankd.config import Config
 from bankd.errors import AddressUnusable, Exit
-from bankd.gateway.certificate import GRPC, ServerCertificate
 from bankd.gateway.connections import CallerConnections
-from bankd.gateway.health import HealthService, probe_until_cancelled
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
-from bankd.gateway.server import listen, make_server
+from bankd.gateway.probe import probe_until_cancelled
+from bankd.grpc_api.certificate import GRPC, ServerCertificate
+from bankd.grpc_api.health import HealthService
+from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
+from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.server import GrpcServer
 from bankd.node.io.buffers import read_share_bytes
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager

@@ -27,9 +27,10 @@ from bankd.client.core.transfers import needed_features, result_of
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.results import Transfer
 from bankd.core.ledger.commands import CreateAccount, RowDetail, SubmitTransfers, TransfersDone
-from bankd.errors import BankError, Code, IdConflict, OutcomeUnknown, Refusal, TransferRefused
-from bankd.gateway.errors import to_refusal
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.errors import BankError, IdConflict, OutcomeUnknown, Refusal, TransferRefused
+from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
+from bankd.grpc_api.errors import to_refusal
+from bankd.pb import ledger_pb2
 from bankd.types import ROW_ID_CONFLICT, AccountId, LogIndex, TimeNs
 from bankd.wire.client_codec import without_repeated_opening, without_repeats
 from bankd.wire.hello import Feature
@@ -41,9 +42,6 @@ from bankd.wire.responses import encode_response
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
 _log = logging.getLogger(__name__)
-
-Answer = Callable[[bytes | Refusal], None]
-Forget = Callable[[], None]
 
 
 class BankGateway:
@@ -143,16 +141,6 @@ class _Waiter:
         self._answer(answer)
 
 
-def our_fault() -> Refusal:
-    """For the caller of the one call that met a bug, which must not pass for an outcome. The log gets the exception."""
-    _log.exception("call_failed")
-    return Refusal(Code.INTERNAL, "INTERNAL", "the gateway failed; its log says why")
-
-
-def nothing() -> None:
-    """There is nothing to forget: the call was answered."""
-
-
 def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
     try:
         return pending.take()
@@ -189,26 +177,3 @@ def _with_suffix_apart(method: Method, body: bytes) -> bytes:
         token, suffix = split_suffix(ledger_pb2.ListTransfersRequest.FromString(body).page_token)
         fields = ledger_pb2.ListTransfersRequest(page_token=token, page_token_suffix=suffix).SerializeToString()
     return body + fields if suffix else body  # of two values for a field, the last one counts
-
-
-def request_id_field(request_id: str) -> bytes:
-    """The field alone: protobuf messages may be extended by concatenation, so the caller's bytes stay as they are."""
-    return bank_pb2.CreateAccountRequest(request_id=bank_pb2.ClientTxId(id=request_id)).SerializeToString()
-
-
-def opening_unknown(command: CreateAccount, refusal: Refusal) -> Refusal:
-    """The client's error in the caller's own words: ids of openings are not those of transfers.
-
-    Without a request_id sending it again is no way to learn what happened, so it is not retryable.
-    """
-    if command.request_id is None:
-        advice, metadata = "ask GetAccount", {"account": str(command.account)}
-    else:
-        advice = "send it again with the same request_id"
-        metadata = {"account": str(command.account), "request_id": str(command.request_id)}
-    return attrs.evolve(
-        refusal,
-        message=f"outcome unknown, {advice}",
-        metadata=metadata,
-        retryable=command.request_id is not None,
-    )

@@ -14,10 +14,10 @@ import yaml
 from bankd.auth.roles import PAGES
 from bankd.cli import main
 from bankd.config import Role, load_config
-from bankd.gateway.health import HealthService
-from bankd.gateway.pages import gateway_metrics
-from bankd.gateway.rpc_handlers import RpcHandlers
 from bankd.gateway.serve import load_files
+from bankd.grpc_api.health import HealthService
+from bankd.grpc_api.metrics import gateway_metrics
+from bankd.grpc_api.rpc_handlers import RpcHandlers
 from bankd.http.metrics import metrics_page
 from bankd.http.pages import Request
 from bankd.node.monitor.metrics import node_metrics

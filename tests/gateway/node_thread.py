@@ -12,7 +12,7 @@ from bankd.client import SyncBankClient
 from bankd.config import Config
 from bankd.config.settings import ClusterSection, ListenSection, NodeSection, RaftSection, StorageSection
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.gateway.node_server import serve_with_grpc
+from bankd.node.grpc.server import serve_with_grpc
 from bankd.node.io.environment import start_group_commit, system_environment
 from tests.gateway.calls import DEADLINE_S
 from tests.gateway.process import free_address

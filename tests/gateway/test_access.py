@@ -7,8 +7,8 @@ import grpc
 import pytest
 
 from bankd.auth.roles import ALLOWED, PERMISSION_DENIED, Role
-from bankd.gateway.errors import TOKEN_NEEDED
-from bankd.gateway.rpc_handlers import SERVICES
+from bankd.grpc_api.errors import TOKEN_NEEDED
+from bankd.grpc_api.rpc_handlers import SERVICES
 from tests.gateway.calls import DEADLINE_S, Bank, refused
 from tests.gateway.secured import TOKENS, UNKNOWN_TOKEN
 from tests.processes.waiting import wait_until

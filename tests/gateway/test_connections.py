@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from bankd.gateway import server
+from bankd.grpc_api import server
 from tests.gateway.http2 import ACK, END_STREAM, PREFACE, Http2Connection, Http2Frame, Kind, ping, unary_call
 from tests.gateway.threaded import GatewayThread
 from tests.processes.waiting import wait_until

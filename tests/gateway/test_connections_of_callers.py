@@ -10,7 +10,7 @@ import trio
 from bankd.client.options import ClientOptions
 from bankd.gateway import connections
 from bankd.gateway.connections import REFUSALS_MAX, CallerConnections
-from bankd.gateway.health import find_failure
+from bankd.gateway.probe import find_failure
 from bankd.grpc_server.rights import Standing
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE

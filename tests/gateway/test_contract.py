@@ -9,7 +9,7 @@ import pytest
 
 from bankd.auth.roles import Role
 from bankd.client import TransferRequest
-from bankd.gateway import rpc_handlers
+from bankd.grpc_api import rpc_handlers
 from bankd.node import serve
 from tests.client.fake_server import WAITED_OUT_S
 from tests.gateway.calls import DEADLINE_S

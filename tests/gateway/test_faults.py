@@ -6,8 +6,8 @@ import grpc
 import pytest
 
 from bankd.errors import Code, Refusal
-from bankd.gateway import rpc_handlers
-from bankd.gateway.errors import OUTCOME_UNKNOWN_MESSAGE
+from bankd.grpc_api import rpc_handlers
+from bankd.grpc_api.errors import OUTCOME_UNKNOWN_MESSAGE
 from bankd.pb import bank_pb2
 from bankd.wire.methods import Method
 from tests.client.fake_server import WAITED_OUT_S, DropAfter, Hold, NeverAnswer, Refuse

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from bankd.auth.roles import Role
-from bankd.gateway.change_streams import PATH
-from bankd.gateway.rpc_handlers import SERVICES
+from bankd.grpc_api.change_streams import PATH
+from bankd.grpc_api.rpc_handlers import SERVICES
 from tests.gateway.calls import Bank
 from tests.gateway.node_js import ROOT
 from tests.gateway.secured import TOKENS

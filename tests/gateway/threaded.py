@@ -8,9 +8,9 @@ import trio
 
 from bankd.client.options import ClientOptions
 from bankd.gateway.connections import CallerConnections
-from bankd.gateway.health import HealthService
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
-from bankd.gateway.server import make_server
+from bankd.grpc_api.health import HealthService
+from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
+from bankd.grpc_api.server import make_server
 from tests.gateway.calls import DEADLINE_S
 
 START_SECONDS_MAX = 120

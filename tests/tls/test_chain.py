@@ -12,10 +12,11 @@ import trio
 from bankd.config import Config
 from bankd.config.settings import ClusterSection, NodeSection, TlsSection
 from bankd.errors import CertificateUnusable
-from bankd.gateway.certificate import GRPC, ServerCertificate
-from bankd.gateway.health import HealthService, probe_until_cancelled
 from bankd.gateway.pages import gateway_pages
-from bankd.gateway.rpc_handlers import RpcHandlers
+from bankd.gateway.probe import probe_until_cancelled
+from bankd.grpc_api.certificate import GRPC, ServerCertificate
+from bankd.grpc_api.health import HealthService
+from bankd.grpc_api.rpc_handlers import RpcHandlers
 from bankd.http.pages import Request
 from bankd.node.io.encryption import Encryption
 from bankd.tls import chain as chain_module

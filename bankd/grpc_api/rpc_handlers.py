@@ -19,8 +19,8 @@ from bankd.auth.callers import TOKEN_START
 from bankd.auth.limits import Places
 from bankd.auth.roles import UNAUTHENTICATED
 from bankd.errors import Code, Refusal
-from bankd.gateway.errors import to_grpc
-from bankd.gateway.service import Answer, Forget, nothing, our_fault
+from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
+from bankd.grpc_api.errors import to_grpc
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.http.histogram import Histogram

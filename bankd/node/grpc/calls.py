@@ -28,13 +28,13 @@ from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Refusal
-from bankd.gateway.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
-from bankd.gateway.errors import TOKEN_NEEDED
-from bankd.gateway.node_call import Call, ErrorFor, late_error
-from bankd.gateway.node_connection import CallerConnection, NodeAnswer
-from bankd.gateway.service import Answer, Forget, nothing, our_fault
-from bankd.gateway.write_groups import WriteGroups
+from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
+from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.node.driver.node import Node
+from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
+from bankd.node.grpc.call import Call, ErrorFor, late_error
+from bankd.node.grpc.connection import CallerConnection, NodeAnswer
+from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import STARTING, Health

@@ -21,14 +21,14 @@ from trio_util import periodic
 
 from bankd.address import is_loopback
 from bankd.config import Config
-from bankd.gateway.certificate import GRPC, ServerCertificate
-from bankd.gateway.health import PROBE_INTERVAL_S, HealthService
-from bankd.gateway.node_calls import NodeCalls
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
-from bankd.gateway.server import listen, make_server
+from bankd.grpc_api.certificate import GRPC, ServerCertificate
+from bankd.grpc_api.health import PROBE_INTERVAL_S, HealthService
+from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
+from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.node.driver.node import Node
+from bankd.node.grpc.calls import NodeCalls
 from bankd.node.io.buffers import read_share_bytes
 from bankd.node.io.environment import Environment
 from bankd.node.io.fair_queue import FairQueue
@@ -45,7 +45,7 @@ CERTIFICATE_INTERVAL_S: Final = 5.0  # between two looks at its files
 HELD_BYTES_MAX: Final = 64 * 2**20  # of writes, reads, open calls and unread answers: the ledger needs the memory
 LAST_ANSWERS_S_MAX: Final = 1.0  # for the answers of calls that did not end in time
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("bankd.gateway.node_server")
 
 
 class CallerTurns(FairQueue):
@@ -197,6 +197,6 @@ class _NodeServer:
 
 
 def _metrics(handlers: RpcHandlers, health: HealthService) -> Iterable[Any]:
-    from bankd.gateway.pages import gateway_metrics  # loads the libraries of the pages
+    from bankd.grpc_api.metrics import gateway_metrics  # loads the libraries of the pages
 
     return gateway_metrics(handlers, health)

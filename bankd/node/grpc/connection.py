@@ -12,10 +12,10 @@ import trio
 
 from bankd.core.replica import refusals
 from bankd.errors import ProtocolError, Refusal
-from bankd.gateway.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
-from bankd.gateway.node_call import Call
 from bankd.node.admission.access import PresentRights
 from bankd.node.driver.node import Node
+from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
+from bankd.node.grpc.call import Call
 from bankd.node.io.sender import FrameSender
 from bankd.node.io.transport import Transport
 from bankd.node.peers.forwarding import CallCount

@@ -10,12 +10,12 @@ import attrs
 
 from bankd.address import is_loopback
 from bankd.errors import Code, Refusal
-from bankd.gateway.certificate import ServerCertificate
-from bankd.gateway.change_streams import ChangeStreams
-from bankd.gateway.errors import TOKEN_NEEDED, to_grpc
-from bankd.gateway.health import SERVICE_NAME, HealthService
-from bankd.gateway.reflection import Reflection
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers, bearer_token, overloaded
+from bankd.grpc_api.certificate import ServerCertificate
+from bankd.grpc_api.change_streams import ChangeStreams
+from bankd.grpc_api.errors import TOKEN_NEEDED, to_grpc
+from bankd.grpc_api.health import SERVICE_NAME, HealthService
+from bankd.grpc_api.reflection import Reflection
+from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers, bearer_token, overloaded
 from bankd.grpc_server.calls import Service, Status
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX
 from bankd.grpc_server.rights import STRANGER_S_MAX, Standing
@@ -57,7 +57,7 @@ TOO_MANY_FIELDS: Final = Refusal(
     f"the metadata of a call has at most {FIELDS_BYTES_MAX} bytes; nothing was written",
 )
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("bankd.gateway.server")
 
 
 def make_server(

@@ -9,8 +9,8 @@ from bankd.client.core import pending
 from bankd.client.core.call_errors import deadline_error
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import BankError, OutcomeUnknown, Refusal
-from bankd.gateway.errors import to_refusal
-from bankd.gateway.service import Answer, opening_unknown, request_id_field
+from bankd.grpc_api.backend import Answer, opening_unknown, request_id_field
+from bankd.grpc_api.errors import to_refusal
 from bankd.pb import bank_pb2
 from bankd.wire.client_codec import without_repeated_opening, without_repeats
 from bankd.wire.methods import WRITES, Method

@@ -12,14 +12,9 @@ from bankd.errors import (
     Refusal,
     Unavailable,
 )
-from bankd.gateway import server
-from bankd.gateway.errors import (
-    MESSAGE_CHARS_MAX,
-    RETRY_AFTER_MS_DEFAULT,
-    to_refusal,
-    to_status,
-)
-from bankd.gateway.rpc_handlers import REPLY_MARGIN_S_MAX, TIMEOUT_S_DEFAULT, TIMEOUT_S_MIN, timeout_s
+from bankd.grpc_api import server
+from bankd.grpc_api.errors import MESSAGE_CHARS_MAX, RETRY_AFTER_MS_DEFAULT, to_refusal, to_status
+from bankd.grpc_api.rpc_handlers import REPLY_MARGIN_S_MAX, TIMEOUT_S_DEFAULT, TIMEOUT_S_MIN, timeout_s
 
 IDS = {"client_tx_id": "t1"}
 

@@ -8,13 +8,13 @@ from bankd.auth.callers import Callers as KnownCallers
 from bankd.auth.limits import Rates
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Refusal
-from bankd.gateway.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
+from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from tests.gateway.calls import transfer_request
-from tests.gateway.test_node_calls import OPEN, balance_of, callers_of
+from tests.gateway.in_node.test_calls import OPEN, balance_of, callers_of
 from tests.node.scenarios import in_world
 
 UNKNOWN_FIELD = b"\xf8\x01\x07"

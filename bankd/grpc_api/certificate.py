@@ -28,7 +28,7 @@ from bankd.tls.names import name_in_certificate
 HOST_NEEDED: Final = "make one for it: bankd cert {} --host HOST --replace"
 GRPC: Final = ("h2",)  # what a gRPC client asks for (RFC 7301)
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("bankd.gateway.certificate")
 
 
 class ServerCertificate:

@@ -7,7 +7,7 @@ It is NOT_SERVING, too, once a certificate of the chain that callers see has exp
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -15,25 +15,18 @@ import trio
 from google.protobuf.message import DecodeError
 from grpc_health.v1 import health_pb2
 
-from bankd.client.core.calls import get_balance
-from bankd.client.drivers.aio_driver import AioDriver
-from bankd.errors import AccountNotFound, BankError, Code, NotAllowed
-from bankd.gateway.certificate import ServerCertificate
+from bankd.errors import Code
 from bankd.grpc_server.calls import Call, Method, Status
-from bankd.tls.chain import why_expired
-from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
 PROBE_INTERVAL_S: Final = 1.0
 TOLD_AT_ONCE: Final = 200  # watchers, in a few milliseconds. Then other work has its turn
-PROBE_TIMEOUT_S: Final = 1.0  # a healthy cluster answers in milliseconds; an election takes longer, and shows
 
 SERVICE_NAME: Final = health_pb2.DESCRIPTOR.services_by_name["Health"].full_name
 
 _UNKNOWN: Final = health_pb2.HealthCheckResponse.SERVICE_UNKNOWN  # of a service that is not ours: it never changes
 
-_PROBE: Final = get_balance(OPENING_ACCOUNT, LINEARIZABLE)._replace(traced=False)
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("bankd.gateway.health")
 
 
 class HealthService:
@@ -143,36 +136,3 @@ def _asked_service(call: Call, body: bytes) -> str | None:
 
 def _response(status: int) -> bytes:
     return bytes(health_pb2.HealthCheckResponse(status=status).SerializeToString())
-
-
-async def probe_until_cancelled(
-    client: AioDriver,
-    health: HealthService,
-    certificate: ServerCertificate | None,
-    note_token_needed: Callable[[bool], None] = lambda _: None,
-) -> None:
-    """Follow the cluster's health, and the expiry of the certificate that callers see, until cancelled. Writes nothing to the log."""
-    while True:
-        failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(
-            client, note_token_needed
-        )
-        await health.set_serving(not failure, failure)
-        await trio.sleep(PROBE_INTERVAL_S)
-
-
-async def find_failure(client: AioDriver, note_token_needed: Callable[[bool], None] = lambda _: None) -> str:
-    """Return why a linearizable read fails within PROBE_TIMEOUT_S; empty if it does not. An empty bank is an answer, too.
-
-    If a node answers, `note_token_needed` is told whether it has refused the read for want of a token.
-    """
-    try:
-        await client.run(_PROBE, PROBE_TIMEOUT_S)
-    except AccountNotFound:
-        pass
-    except NotAllowed as error:
-        note_token_needed(True)
-        return "" if error.refusal.leader_id else "no leader is known"
-    except BankError as error:
-        return str(error)
-    note_token_needed(False)
-    return ""

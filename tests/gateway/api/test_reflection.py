@@ -5,7 +5,7 @@ import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool
 from grpc_reflection.v1alpha import reflection, reflection_pb2
 
-from bankd.gateway.reflection import Reflection
+from bankd.grpc_api.reflection import Reflection
 from bankd.pb import bank_pb2
 from tests.gateway.calls import DEADLINE_S
 from tests.grpc_server.http2_client import Client

@@ -7,7 +7,7 @@ lone caller never waits for others.
 from collections import OrderedDict
 from typing import Final
 
-from bankd.gateway.node_call import Call, Group
+from bankd.node.grpc.call import Call, Group
 
 GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
 GROUP_WRITES_MAX: Final = 256  # of those that were held for it

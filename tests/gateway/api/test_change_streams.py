@@ -4,7 +4,7 @@ import grpc
 import pytest
 
 from bankd.errors import Code, Refusal
-from bankd.gateway.change_streams import PATH, ChangeStreams
+from bankd.grpc_api.change_streams import PATH, ChangeStreams
 from bankd.grpc_server.frames import WINDOW_BYTES_DEFAULT, ErrorCode, encode_reset, encode_window_update
 from bankd.pb import ledger_pb2
 from bankd.types import ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX

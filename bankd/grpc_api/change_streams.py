@@ -11,9 +11,9 @@ from typing import Final
 
 from bankd.auth.limits import Places
 from bankd.errors import Code, Refusal
-from bankd.gateway.errors import to_grpc
-from bankd.gateway.rpc_handlers import TIMEOUT_S_DEFAULT, BankCalls, token_of
-from bankd.gateway.service import Forget, nothing
+from bankd.grpc_api.backend import Forget, nothing
+from bankd.grpc_api.errors import to_grpc
+from bankd.grpc_api.rpc_handlers import TIMEOUT_S_DEFAULT, BankCalls, token_of
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.pb import ledger_pb2

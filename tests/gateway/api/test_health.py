@@ -11,7 +11,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from bankd.auth.roles import UNAUTHENTICATED
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.options import ClientOptions
-from bankd.gateway.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService, find_failure
+from bankd.gateway.probe import find_failure
+from bankd.grpc_api.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService
 from tests.client.fake_server import FakeServer, Refuse
 from tests.gateway.calls import DEADLINE_S
 from tests.gateway.process import GatewayProcess

@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.errors import CertificateUnusable
-from bankd.gateway.certificate import GRPC, ServerCertificate
+from bankd.grpc_api.certificate import GRPC, ServerCertificate
 from tests.tls.certificates import Certificates, client, node
 
 HOSTS = ("localhost", "10.0.0.7")

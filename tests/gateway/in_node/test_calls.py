@@ -10,10 +10,10 @@ from bankd.auth.callers import Callers as KnownCallers
 from bankd.auth.roles import Rights, Role
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Code, Refusal
-from bankd.gateway import node_server
-from bankd.gateway.node_calls import CALLERS_MAX, NodeCalls
-from bankd.gateway.node_server import ELECTION_SHARE, CallerTurns
-from bankd.gateway.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
+from bankd.node.grpc import server as node_server
+from bankd.node.grpc.calls import CALLERS_MAX, NodeCalls
+from bankd.node.grpc.server import ELECTION_SHARE, CallerTurns
+from bankd.node.grpc.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.monitor.health import Health
 from bankd.pb import bank_pb2

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from bankd.errors import Code
-from bankd.gateway.rpc_handlers import SERVICES, RpcHandlers
+from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
 from bankd.grpc_server.calls import Host
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.wire.methods import Method

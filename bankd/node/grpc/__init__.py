@@ -1,0 +1,1 @@
+"""Serve the gRPC API in a node's own event loop."""
