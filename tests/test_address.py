@@ -6,7 +6,7 @@ from bankd.address import is_loopback, is_unspecified, join_address, overlap, sp
 from bankd.client import SyncBankClient
 from bankd.client.options import parse_endpoints, parse_url
 from bankd.config import kinds
-from bankd.offline.init import UsageError, read_members
+from bankd.provision.init import UsageError, read_members
 from bankd.wire.protobuf import is_address
 
 LONGEST = ".".join(("h" * 63, "h" * 63, "h" * 63, "h" * 61))

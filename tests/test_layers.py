@@ -81,10 +81,10 @@ MAY_IMPORT = {
     },
     "demo": VALUES | {"commandline", "config", "client", "temporary"},
     "local": frozenset({"demo"}),
+    "provision": VALUES | {"auth", "commandline", "config", "file_errors", "temporary", "tls", "wire"},
     "offline": VALUES
     | CORE
     | {
-        "auth",
         "client",
         "config",
         "commandline",
@@ -93,7 +93,6 @@ MAY_IMPORT = {
         "snapshot",
         "storage",
         "temporary",
-        "tls",
         "wire",
     },
     "simulator.history": VALUES,
@@ -112,6 +111,7 @@ MAY_IMPORT = {
         "node",
         "offline",
         "process",
+        "provision",
         "simulator",
         "tracing",
     },

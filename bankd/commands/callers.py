@@ -43,7 +43,7 @@ def declare_cert(parser: Parser) -> None:
 
 def cert(options: argparse.Namespace) -> int:
     try:
-        from bankd.offline.certificates import run
+        from bankd.provision.certificates import run
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "cryptography":
             raise
@@ -93,7 +93,7 @@ def declare_token(parser: Parser) -> None:
 
 
 def token(options: argparse.Namespace) -> int:
-    from bankd.offline import tokens
+    from bankd.provision import tokens
 
     warn_of_unused_flags(options)
     if options.action == "list":

@@ -120,7 +120,7 @@ def declare_init(parser: Parser) -> None:
 
 
 def init(options: argparse.Namespace) -> int:
-    from bankd.offline.init import run
+    from bankd.provision.init import run
 
     return run(options.file, addresses=options.addresses, cluster=options.cluster)
 

@@ -30,7 +30,7 @@ def declare_unit(parser: Parser) -> None:
 
 
 def unit(options: argparse.Namespace) -> int:
-    from bankd.offline import unit
+    from bankd.provision import unit
 
     if USER.fullmatch(options.user) is None:
         raise UsageError(f"--user: {options.user!r} cannot be the name of a user")
@@ -61,7 +61,7 @@ def declare_healthcheck(parser: Parser) -> None:
 
 
 def healthcheck(options: argparse.Namespace) -> int:
-    from bankd.offline.healthcheck import ask
+    from bankd.provision.healthcheck import ask
 
     role = Role.GATEWAY if options.gateway else Role.NODE
     config = load(options, role).config

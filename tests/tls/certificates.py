@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from bankd.offline.certificates import CA_DAYS, make_ca, make_certificate
+from bankd.provision.certificates import CA_DAYS, make_ca, make_certificate
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tls.names import CertificateName, Holder
 

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from bankd.offline.certificates import Issued
+from bankd.provision.certificates import Issued
 from bankd.tls.credentials import CertificateFiles
 from tests.tls.certificates import node
 

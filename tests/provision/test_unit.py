@@ -8,7 +8,7 @@ import pytest
 from bankd.cli import main
 from bankd.config import Config, Role
 from bankd.config.settings import ClusterSection, GatewaySection, LimitsSection, NodeSection
-from bankd.offline.unit import unit
+from bankd.provision.unit import unit
 from tests.requirements import needs
 
 EXPOSURE_MAX = (

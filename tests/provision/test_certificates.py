@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from bankd.cli import main
-from bankd.offline.certificates import make_ca, make_certificate
+from bankd.provision.certificates import make_ca, make_certificate
 from bankd.tls.names import CertificateName, Holder, find_name
 from tests.config.test_faults import GOOD
 
@@ -182,7 +182,7 @@ def test_key_of_another_ca_signs_nothing(certs, capsys):
 
 
 def test_missing_package_is_named(capsys, monkeypatch):
-    monkeypatch.delitem(sys.modules, "bankd.offline.certificates", raising=False)
+    monkeypatch.delitem(sys.modules, "bankd.provision.certificates", raising=False)
     monkeypatch.setitem(sys.modules, "cryptography", None)
     assert main(["cert", "ca", "main"]) == 2
     assert "pip install 'bank-cluster[tls]'" in capsys.readouterr().err

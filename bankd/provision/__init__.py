@@ -1,0 +1,1 @@
+"""The commands that set a cluster up: configuration files, certificates, tokens, and units for systemd."""
