@@ -135,6 +135,7 @@ FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
     "bankd.client": ("drivers", "core"),
     "bankd.node": ("grpc", "serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
+    "bankd.core.ledger": ("core", "reads", "state"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (
@@ -148,7 +149,7 @@ PURE_MODULES = frozenset({
 ALSO_PURE = {"simulator.world": {"pathlib"}, "auth": {"base64", "tomllib"}}  # the simulated disk knows paths as names
 IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval", "__import__"})
 EXCUSED = {
-    "bankd/core/ledger/transfer_index.py": {"hash"}
+    "bankd/core/ledger/state/transfer_index.py": {"hash"}
 }  # picks a shard of a look-up table, whose order has no effect
 FORBIDDEN_MODULES = {
     "config": {"os", "trio"},

@@ -11,7 +11,7 @@ import attrs
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import FiledIds
-from bankd.core.ledger.state_blocks import RequestRows, TransferRows
+from bankd.core.ledger.state.blocks import RequestRows, TransferRows
 from bankd.errors import NodeError
 from bankd.offline.findings import DAMAGED, SOUND, FileLine, Finding
 from bankd.offline.snapshot_check import SnapshotCheck

@@ -13,7 +13,7 @@ import attrs
 
 from bankd.core.ledger.core import FrozenState, Ledger
 from bankd.core.ledger.filed import RowKind
-from bankd.core.ledger.state_blocks import ROWS_MAX, Block
+from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.offline.findings import Finding

@@ -12,7 +12,7 @@ import attrs
 
 from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
-from bankd.core.ledger.state_blocks import AccountRows, TransferRows
+from bankd.core.ledger.state.blocks import AccountRows, TransferRows
 from bankd.errors import DiskFailed, FileUnusable
 from bankd.storage.files.damage import SnapshotDamaged, damaged
 from bankd.storage.files.disk import DiskFile

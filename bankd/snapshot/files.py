@@ -20,7 +20,7 @@ from pathlib import Path
 import attrs
 
 from bankd.core.ledger.filed import Filed
-from bankd.core.ledger.state_blocks import Block
+from bankd.core.ledger.state.blocks import Block
 from bankd.core.raft.messages import Configuration
 from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
 from bankd.file_errors import unreadable, unwritable

@@ -11,7 +11,6 @@ from typing import Final, Protocol
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
@@ -28,9 +27,10 @@ from bankd.core.ledger.filed import (
     Wanted,
     of_kind,
 )
-from bankd.core.ledger.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, TEXTS_READ_MAX
 from bankd.core.ledger.queries import ListTransfers
-from bankd.core.ledger.state_blocks import ROWS_MAX
+from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, TEXTS_READ_MAX
+from bankd.core.ledger.state.accounts import OPENING_NUMBER
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import Found, IdIndex

@@ -19,7 +19,7 @@ from itertools import groupby, takewhile
 from typing import Final, NamedTuple
 
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
-from bankd.core.ledger.state_blocks import ROWS_MAX
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFull
 from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.jobs import Work, blocking

@@ -27,7 +27,7 @@ import attrs
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import FILE_ROWS, Filed, HistoryFile, RowKind, of_kind
-from bankd.core.ledger.state_blocks import ROWS_MAX, StateHead
+from bankd.core.ledger.state.blocks import ROWS_MAX, StateHead
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted
 from bankd.core.replica.effects import Effects, SnapshotDue

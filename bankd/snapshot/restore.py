@@ -22,7 +22,7 @@ import attrs
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import Block, StateInvalid, StateNewer
+from bankd.core.ledger.state.blocks import Block, StateInvalid, StateNewer
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.errors import DataDirForeign, ProtocolError
 from bankd.snapshot.jobs import Work, blocking

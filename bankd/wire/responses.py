@@ -21,7 +21,6 @@ from bankd.core.ledger.commands import (
     TransferRecord,
     TransfersDone,
 )
-from bankd.core.ledger.marks import mark_at
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -42,6 +41,7 @@ from bankd.core.ledger.queries import (
     TransferFound,
     TransfersPage,
 )
+from bankd.core.ledger.reads.marks import mark_at
 from bankd.errors import Code, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.status import (

@@ -17,7 +17,7 @@ from itertools import accumulate
 from operator import sub
 from typing import Final, assert_never, cast
 
-from bankd.core.ledger.state_blocks import (
+from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
     EntryRows,

@@ -11,7 +11,7 @@ import attrs
 import trio
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.state_blocks import AccountRows, RequestAnswer, RequestRows, TransferRows
+from bankd.core.ledger.state.blocks import AccountRows, RequestAnswer, RequestRows, TransferRows
 from bankd.core.raft.messages import EntryType
 from bankd.simulator.history.records import Move, Moved, Open, Opened, Refused
 from bankd.simulator.history.witness import examine

@@ -15,7 +15,7 @@ import pytest
 
 from bankd.cli import main
 from bankd.commandline.terminal import Progress
-from bankd.core.ledger.state_blocks import Block, StateHead
+from bankd.core.ledger.state.blocks import Block, StateHead
 from bankd.core.raft.messages import Configuration
 from bankd.offline.findings import Finding
 from bankd.offline.log_check import LogCheck

@@ -5,7 +5,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from bankd.core.ledger.state_blocks import StateHead
+from bankd.core.ledger.state.blocks import StateHead
 from bankd.errors import DataDirForeign, FileUnusable
 from bankd.snapshot import files
 from bankd.snapshot.jobs import next_step

@@ -8,7 +8,7 @@ import attrs
 import numpy as np
 import pytest
 
-from bankd.core.ledger.state_blocks import EntryRows, TransferRows
+from bankd.core.ledger.state.blocks import EntryRows, TransferRows
 from bankd.errors import DiskFull
 from bankd.snapshot import indexing
 from bankd.snapshot.indexing import Indexer

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from bankctl.columns import exactly_for_spreadsheet
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.marks import BANK_MAX, TIME_MS_MAX
 from bankd.core.ledger.queries import ChangePosition, Mark
+from bankd.core.ledger.reads.marks import BANK_MAX, TIME_MS_MAX
 from bankd.errors import Refusal
 from bankd.pb import ledger_pb2
 from bankd.wire.methods import Method

@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import (
+from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
     AccountRows,
     EntryRows,

@@ -31,7 +31,6 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.accounts import Accounts
 from bankd.core.ledger.commands import (
     RowDetail,
     SubmitTransfers,
@@ -41,8 +40,9 @@ from bankd.core.ledger.commands import (
     concatenate,
 )
 from bankd.core.ledger.reversals import BatchReversals
-from bankd.core.ledger.state_blocks import TransferRows
-from bankd.core.ledger.transfers import NO_ACCOUNT, Transfers, missing_accounts, places
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, Transfers, missing_accounts, places
 from bankd.core.ledger.validation import malformed_rows, rows_well_formed
 from bankd.types import BALANCE_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, LogIndex, TimeNs, TransferStatus
 

@@ -13,9 +13,9 @@ from itertools import chain, islice
 from operator import eq, le, lt
 from typing import Final
 
-from bankd.core.ledger.accounts import Accounts
 from bankd.core.ledger.digest import DIGEST_BYTES
-from bankd.core.ledger.state_blocks import (
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.blocks import (
     AccountRows,
     EntryRows,
     RequestAnswer,
@@ -24,7 +24,7 @@ from bankd.core.ledger.state_blocks import (
     StateInvalid,
     TransferRows,
 )
-from bankd.core.ledger.transfers import NO_ACCOUNT, WITH_AVAILABLE, places
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, places
 from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, texts_well_formed
 from bankd.types import (
     BALANCE_MAX,

@@ -32,16 +32,11 @@ from typing import Final, assert_never
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.apply_transfers import TransferApplier
-from bankd.core.ledger.changes import Changes
 from bankd.core.ledger.commands import Command, CreateAccount, Malformed, Outcome, SubmitTransfers, Unreadable
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
 from bankd.core.ledger.filed import BalancesWanted, Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
-from bankd.core.ledger.history import History
-from bankd.core.ledger.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.openings import Openings
-from bankd.core.ledger.past_accounts import PastAccounts, filed_accounts
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -62,9 +57,14 @@ from bankd.core.ledger.queries import (
     TransferFound,
     TransfersPage,
 )
-from bankd.core.ledger.read_back import NOTHING_READ, ReadBack
-from bankd.core.ledger.state_blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.reads.changes import Changes
+from bankd.core.ledger.reads.history import History
+from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
+from bankd.core.ledger.reads.past_accounts import PastAccounts, filed_accounts
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
+from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import AccountId, LogIndex, TimeNs
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches

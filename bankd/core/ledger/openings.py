@@ -22,10 +22,10 @@ from struct import pack
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.commands import AccountCreated, CreateAccount, Malformed, RequestConflict
 from bankd.core.ledger.filed import RecordedRequest
-from bankd.core.ledger.state_blocks import RequestAnswer, RequestRows
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.blocks import RequestAnswer, RequestRows
 from bankd.core.ledger.validation import validate_create_account
 from bankd.types import AccountId, LogIndex, TimeNs, TxId
 

@@ -7,13 +7,13 @@ only these applies the same rules to the same values, and no rule is written twi
 from array import array
 from collections.abc import Iterable, Mapping
 
-from bankd.core.ledger.accounts import OPENING_NUMBER
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.digest import EMPTY_DIGEST
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import AccountRows, EntryRows, StateHead, TransferRows
-from bankd.core.ledger.transfers import WITH_AVAILABLE
+from bankd.core.ledger.state.accounts import OPENING_NUMBER
+from bankd.core.ledger.state.blocks import AccountRows, EntryRows, StateHead, TransferRows
+from bankd.core.ledger.state.transfers import WITH_AVAILABLE
 from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus
 
 

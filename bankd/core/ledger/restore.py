@@ -21,7 +21,6 @@ from operator import add
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.block_validation import (
     NO_MOMENT,
     Moment,
@@ -35,7 +34,8 @@ from bankd.core.ledger.block_validation import (
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.openings import Openings
-from bankd.core.ledger.state_blocks import (
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
     EntryRows,
@@ -44,7 +44,7 @@ from bankd.core.ledger.state_blocks import (
     StateInvalid,
     TransferRows,
 )
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import BALANCE_MAX
 
 

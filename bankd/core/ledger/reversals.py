@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from bankd.core.ledger.transfers import Original, Transfers
+from bankd.core.ledger.state.transfers import Original, Transfers
 from bankd.types import TransferStatus, TxId
 
 

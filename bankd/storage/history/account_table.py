@@ -13,8 +13,8 @@ import attrs
 import numpy as np
 import numpy.typing as npt
 
-from bankd.core.ledger.state_blocks import TransferRows
-from bankd.core.ledger.transfers import NO_ACCOUNT
+from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.storage.history.columns import pack_numbers_head
 from bankd.storage.history.format import PAGE_ENTRIES
 from bankd.types import TransferStatus

@@ -32,8 +32,8 @@ from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
-from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
-from bankd.core.ledger.transfers import WITH_AVAILABLE, missing_accounts
+from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
+from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.storage.files.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
 from bankd.storage.history.columns import ColumnReader, Ids, Numbers, Texts, encode_ids, encode_numbers, encode_texts
 from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId

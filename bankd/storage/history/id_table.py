@@ -20,7 +20,7 @@ import attrs
 import numpy as np
 import numpy.typing as npt
 
-from bankd.core.ledger.state_blocks import TransferRows
+from bankd.core.ledger.state.blocks import TransferRows
 from bankd.storage.history.id_filter import Hashes
 from bankd.types import TransferStatus
 

@@ -12,7 +12,7 @@ from typing import Final, Protocol, TypeVar
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.ledger.filed import RowKind
-from bankd.core.ledger.state_blocks import ROWS_MAX
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.disk import Readable

@@ -1,7 +1,7 @@
 """Write one history file, block by block. Each call is one bounded piece of work: `encode` takes a fraction of a millisecond, the others block."""
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
-from bankd.core.ledger.state_blocks import EntryRows, RequestRows, TransferRows
+from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
 from bankd.storage.history.account_table import EncodedPage
 from bankd.storage.history.format import (
     PartsBuilder,

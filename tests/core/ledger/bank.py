@@ -19,7 +19,7 @@ from bankd.core.ledger.commands import (
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import BalanceFound, GetBalance, GetTransfer, NotFound, TransferFound
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import Block
+from bankd.core.ledger.state.blocks import Block
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, AccountId, LogIndex, TimeNs, TransferStatus, TxId
 
 # Transfer id, source, target, amount; and perhaps a memo, a reference, and the id of the transfer that it reverses.

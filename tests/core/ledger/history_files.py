@@ -4,7 +4,6 @@ from bisect import bisect_left, bisect_right
 
 import attrs
 
-from bankd.core.ledger import history
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
@@ -18,7 +17,8 @@ from bankd.core.ledger.filed import (
     RowsRead,
     RowsWanted,
 )
-from bankd.core.ledger.transfers import WITH_AVAILABLE, missing_accounts
+from bankd.core.ledger.reads import history
+from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.types import TransferStatus
 
 OK = TransferStatus.COMMITTED_OK

@@ -5,7 +5,7 @@ import pytest
 
 from bankd.core.ledger.commands import Command, SubmitTransfers, Unreadable
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.state_blocks import RequestAnswer
+from bankd.core.ledger.state.blocks import RequestAnswer
 from tests.core.ledger.bank import Bank, batch, create
 
 START = [create("a", 100, "r1"), create("b", 100), create("c", 100)]

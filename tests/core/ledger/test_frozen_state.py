@@ -4,7 +4,7 @@ from array import array
 from itertools import pairwise
 
 from bankd.core.ledger.queries import GetAccount
-from bankd.core.ledger.state_blocks import (
+from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
     AccountRows,
     EntryRows,

@@ -5,15 +5,17 @@ from random import Random
 import attrs
 import pytest
 
-from bankd.core.ledger import account_index, core, history, transfers
+from bankd.core.ledger import core
 from bankd.core.ledger.queries import ChangePosition
+from bankd.core.ledger.reads import history
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import StateInvalid
+from bankd.core.ledger.state import account_index, transfers
+from bankd.core.ledger.state.blocks import StateInvalid
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.history_files import FiledLedger, Files
-from tests.core.ledger.test_changes import changes
-from tests.core.ledger.test_history import pages
+from tests.core.ledger.reads.test_changes import changes
+from tests.core.ledger.reads.test_history import pages
 
 ACCOUNTS = ("a", "b", "c", "d", "late")
 OK = TransferStatus.COMMITTED_OK

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from bankd.core.ledger import sorted_ids
 from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.queries import AccountFound, GetAccount, GetBalance, ListAccounts, NotFound
+from bankd.core.ledger.state import sorted_ids
 from tests.core.ledger.bank import Bank, create
 
 

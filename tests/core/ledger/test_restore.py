@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from bankd.core.ledger.queries import GetAccount, GetBalance, GetTransfer, ListAccounts
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state_blocks import AccountRows, StateInvalid
+from bankd.core.ledger.state.blocks import AccountRows, StateInvalid
 from tests.core.ledger.bank import HISTORY, INT64_MAX, Bank, eventful_bank, restored
 from tests.core.ledger.test_naive_bank_agrees import ACCOUNTS, OPENED, TX_IDS, entries
 

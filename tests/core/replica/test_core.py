@@ -2,9 +2,9 @@
 
 import pytest
 
-from bankd.core.ledger import account_index, sorted_ids
 from bankd.core.ledger.commands import AccountCreated, SubmitTransfers
 from bankd.core.ledger.queries import BalanceFound, GetBalance, ListAccounts, ListTransfers, NotFound
+from bankd.core.ledger.state import account_index, sorted_ids
 from bankd.core.raft.messages import AppendRequest, AppendResponse, Entry, EntryType, HeartbeatRequest
 from bankd.core.replica import costs, refusals
 from bankd.core.replica.core import GATHERED_ENTRIES_MAX

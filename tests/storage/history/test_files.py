@@ -11,7 +11,7 @@ import pytest
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowKind
-from bankd.core.ledger.state_blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
+from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.account_table import AccountColumns, encode_array

@@ -19,9 +19,9 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.queries import ListChanges, ListTransfers, Mark
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
 # Programs store marks, so these numbers and the hash never change.

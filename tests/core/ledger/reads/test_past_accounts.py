@@ -4,9 +4,10 @@ from random import Random
 
 import pytest
 
-from bankd.core.ledger import account_index, accounts, past_accounts
 from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import ListAccounts
+from bankd.core.ledger.reads import past_accounts
+from bankd.core.ledger.state import account_index, accounts
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, small  # noqa: F401

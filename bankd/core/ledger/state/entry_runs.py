@@ -11,7 +11,7 @@ from bisect import bisect_left, bisect_right
 
 import attrs
 
-from bankd.core.ledger.state_blocks import EntryRows
+from bankd.core.ledger.state.blocks import EntryRows
 from bankd.types import LogIndex, TimeNs
 
 

@@ -15,9 +15,7 @@ from operator import attrgetter
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.filed import PageRead, PageWanted
-from bankd.core.ledger.history import PAGE_RECORDS_MAX, History
 from bankd.core.ledger.queries import (
     Change,
     ChangePosition,
@@ -28,8 +26,10 @@ from bankd.core.ledger.queries import (
     Position,
     TransfersPage,
 )
-from bankd.core.ledger.read_back import named
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, History
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.read_back import named
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import AccountId, LogIndex
 
 

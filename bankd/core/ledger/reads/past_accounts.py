@@ -14,11 +14,11 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.account_index import AccountIndex
-from bankd.core.ledger.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.filed import BalancesWanted, PageRead
 from bankd.core.ledger.queries import AccountsPage, ListAccounts
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.state.account_index import AccountIndex
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
 UNDONE_ROWS_MAX: Final = 20_000  # for one page, which then takes a few milliseconds more

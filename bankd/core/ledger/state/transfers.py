@@ -25,14 +25,14 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.accounts import OPENING_NUMBER
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.entry_runs import EntryRuns
 from bankd.core.ledger.filed import Filed
-from bankd.core.ledger.read_back import NOTHING_READ, ReadBack, named
-from bankd.core.ledger.sparse_texts import SparseTexts
-from bankd.core.ledger.state_blocks import TransferRows
-from bankd.core.ledger.transfer_index import TransferIndex
+from bankd.core.ledger.state.accounts import OPENING_NUMBER
+from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.entry_runs import EntryRuns
+from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack, named
+from bankd.core.ledger.state.sparse_texts import SparseTexts
+from bankd.core.ledger.state.transfer_index import TransferIndex
 from bankd.types import REVERSALS_MAX, AccountId, LogIndex, TimeNs, TransferStatus, TxId
 
 # No transfer can name `@opening` (K5), so its number is free to mean "no such account".

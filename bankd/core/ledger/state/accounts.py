@@ -20,8 +20,8 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.sorted_ids import SortedIds
-from bankd.core.ledger.state_blocks import AccountRows
+from bankd.core.ledger.state.blocks import AccountRows
+from bankd.core.ledger.state.sorted_ids import SortedIds
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 from bankd.types import BALANCE_MIN, OPENING_ACCOUNT, AccountId, LogIndex, TimeNs
 

@@ -19,8 +19,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.accounts import Accounts
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.transfers import Transfers
 
 STEP_ROWS: Final = 2_000  # 3 to 7 ms
 BALANCE_EVERY: Final = 64  # rows of an account

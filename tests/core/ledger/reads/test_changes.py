@@ -4,9 +4,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from bankd.core.ledger import account_index
 from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.queries import ChangePosition, ChangesPage, ListAccounts, ListChanges, ListTransfers, NotFound
+from bankd.core.ledger.state import account_index
 from tests.core.ledger.bank import Bank, batch, create, restored
 
 ACCOUNTS = ("a", "b", "c", "d")

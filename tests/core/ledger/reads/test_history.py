@@ -5,8 +5,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from bankd.core.ledger import account_index, history
 from bankd.core.ledger.queries import GetAccount, ListTransfers, NotFound, Position, TransfersPage
+from bankd.core.ledger.reads import history
+from bankd.core.ledger.state import account_index
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, create, restored
 

@@ -16,12 +16,12 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.account_index import AccountIndex
-from bankd.core.ledger.accounts import Accounts
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import ListChanges, ListTransfers, NotFound, Position, TransfersPage
-from bankd.core.ledger.read_back import named
-from bankd.core.ledger.transfers import Transfers
+from bankd.core.ledger.state.account_index import AccountIndex
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.read_back import named
+from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
 PAGE_RECORDS_MAX: Final = 1000

@@ -1,0 +1,1 @@
+"""What the ledger keeps in memory: accounts, recorded transfers, and their indexes."""
