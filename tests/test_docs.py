@@ -17,7 +17,7 @@ from bankd.auth.roles import PAGES as PAGES_SERVED
 from bankd.cli import COMMANDS
 from bankd.commandline.parser import Parser
 from tests.client.fake_server import FakeServer
-from tests.simulator.world.test_plan_text import EVERY_LINE
+from tests.simulator.world.plans.test_text import EVERY_LINE
 
 ROOT = Path(__file__).resolve().parent.parent
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
@@ -162,7 +162,7 @@ def test_tests_named_for_a_fault_exist(fault):
 
 def test_planted_bugs_and_judges_named_for_a_fault_exist():
     planted = set(re.findall(r"^\| `([a-z-]+)` \|", BUGS_PAGE.read_text(), re.MULTILINE))
-    judges = {path.stem for path in (ROOT / "bankd" / "simulator" / "world" / "judges").glob("*.py")}
+    judges = {path.stem for path in (ROOT / "bankd" / "simulator" / "world" / "judges").rglob("*.py")}
     bugs_named = {bug for fault in FAULTS for bug in fault.bugs}
     judges_named = {judge for fault in FAULTS for judge in fault.judges}
     assert len(bugs_named) > 25

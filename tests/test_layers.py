@@ -136,6 +136,8 @@ FOLDERS = {
     "bankd.client": ("drivers", "core"),
     "bankd.node": ("grpc", "serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
     "bankd.core.ledger": ("core", "reads", "state"),
+    "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),
+    "bankd.simulator.world.judges": ("judges", "consensus", "state"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (

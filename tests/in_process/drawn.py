@@ -11,7 +11,7 @@ from bankd.client.options import IN_FLIGHT_MAX
 from bankd.client.retry import RetryPolicy
 from bankd.simulator.history.decisions import Report
 from bankd.simulator.history.records import Record
-from bankd.simulator.world.plan import DiskOdds
+from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
 from bankd.types import NodeId
 from tests.in_process.fault_sequence import FaultSequence

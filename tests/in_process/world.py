@@ -26,7 +26,7 @@ from bankd.config.settings import (
 )
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.simulator.world.plan import DiskOdds
+from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.types import NodeId
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from tests.in_process.caller import Caller

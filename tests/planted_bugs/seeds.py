@@ -5,7 +5,7 @@ from functools import partial
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed
 from bankd.simulator.world import cluster
-from bankd.simulator.world.draw_upgrade import FIRST_SEED
+from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.gossip import cluster as gossip_cluster
 from bankd.simulator.world.gossip import draw_plan as draw_gossip_plan
 from bankd.simulator.world.judges import Judges

@@ -18,8 +18,8 @@ from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
 from bankd.simulator.world.gossip.plan import GossipPlan
 from bankd.simulator.world.judges import drift_ppm_max
-from bankd.simulator.world.plan import Plan
-from bankd.simulator.world.shrink import Shrinking
+from bankd.simulator.world.plans.plan import Plan
+from bankd.simulator.world.plans.shrink import Shrinking
 
 P = TypeVar("P", bound=Plan | GossipPlan)
 

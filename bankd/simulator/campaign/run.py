@@ -11,16 +11,17 @@ from typing import Any, Final, Generic, TypeVar
 import attrs
 
 from bankd.simulator.history.records import Record
-from bankd.simulator.world import cluster, draw_plan
+from bankd.simulator.world import cluster
 from bankd.simulator.world.cluster import Outcome
+from bankd.simulator.world.draw import plan as draw_plan
 from bankd.simulator.world.gossip import cluster as gossip_cluster
 from bankd.simulator.world.gossip import draw_plan as draw_gossip_plan
 from bankd.simulator.world.gossip import plan as gossip_plans
 from bankd.simulator.world.gossip.plan import GossipPlan
 from bankd.simulator.world.judges import Judges
-from bankd.simulator.world.plan import Plan
-from bankd.simulator.world.plan_check import checked
-from bankd.simulator.world.plan_text import dumps, loads, word_of
+from bankd.simulator.world.plans.check import checked
+from bankd.simulator.world.plans.plan import Plan
+from bankd.simulator.world.plans.text import dumps, loads, word_of
 from bankd.simulator.world.trace import ReplicaTrace, Trace
 
 P = TypeVar("P", bound=Plan | GossipPlan)

@@ -21,7 +21,7 @@ from bankd.simulator.history.records import Open
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
-from bankd.simulator.world.plan import NetworkOdds, Operation, Request
+from bankd.simulator.world.plans.plan import NetworkOdds, Operation, Request
 from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.requests import HistoryRecorder, encoded, resolved
 from bankd.types import LogIndex, NodeId

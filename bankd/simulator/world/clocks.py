@@ -4,7 +4,7 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Final, TypeVarTuple
 
-from bankd.simulator.world.plan import NodeTraits
+from bankd.simulator.world.plans.plan import NodeTraits
 from bankd.simulator.world.random import PPM
 
 Ts = TypeVarTuple("Ts")

@@ -29,7 +29,7 @@ from bankd.simulator.world.judges.progress import HEARTBEATS_PER_CHUNK
 from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.network import Network, address_of
 from bankd.simulator.world.operators import VersionOperator
-from bankd.simulator.world.plan import NodeTraits, Operation, Plan, Request
+from bankd.simulator.world.plans.plan import NodeTraits, Operation, Plan, Request
 from bankd.simulator.world.random import Stream
 from bankd.simulator.world.requests import HistoryRecorder
 from bankd.simulator.world.trace import ReplicaTrace

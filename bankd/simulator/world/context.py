@@ -14,7 +14,7 @@ from bankd.errors import NodeError
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.disk import Flip, SimDisk
 from bankd.simulator.world.network import Network
-from bankd.simulator.world.plan import Fault, Request
+from bankd.simulator.world.plans.plan import Fault, Request
 from bankd.snapshot.start import Opened
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.log.recovery import Recovered, segment_names

@@ -22,7 +22,7 @@ import attrs
 
 from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed, DiskFull
 from bankd.simulator.world.inode import SECTOR, Inode, Survives
-from bankd.simulator.world.plan import DiskOdds
+from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import PPM, Stream
 
 

@@ -11,7 +11,7 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.operators import MemberOperator, VersionOperator
-from bankd.simulator.world.plan import (
+from bankd.simulator.world.plans.plan import (
     AddNode,
     ClockJump,
     Clog,

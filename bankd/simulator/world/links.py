@@ -8,7 +8,7 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.world.plan import Storm
+from bankd.simulator.world.plans.plan import Storm
 from bankd.simulator.world.random import Stream
 
 TAIL_FACTOR: Final = 9  # the slowest message takes this many typical delays more

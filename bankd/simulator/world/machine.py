@@ -33,7 +33,7 @@ from bankd.simulator.world.context import Context, startup_state_of
 from bankd.simulator.world.disk import PowerLost, SimDisk
 from bankd.simulator.world.network import ClientCall
 from bankd.simulator.world.peers import Peers
-from bankd.simulator.world.plan import DiskOdds, Limits, NodeTraits
+from bankd.simulator.world.plans.plan import DiskOdds, Limits, NodeTraits
 from bankd.simulator.world.process import Process
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import Admission, cluster_id_of, make_replica, open_disk, raft_options, tick_s

@@ -24,8 +24,8 @@ from bankd.core.replica.effects import Result
 from bankd.core.replica.events import PeerMessage
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
-from bankd.simulator.world.plan import Link as LinkName
-from bankd.simulator.world.plan import NetworkOdds, Storm
+from bankd.simulator.world.plans.plan import Link as LinkName
+from bankd.simulator.world.plans.plan import NetworkOdds, Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Hello

@@ -13,7 +13,7 @@ from bankd.errors import Refusal
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.network import address_of
-from bankd.simulator.world.plan import AddNode, MemberChange, RemoveNode, ReplaceNode
+from bankd.simulator.world.plans.plan import AddNode, MemberChange, RemoveNode, ReplaceNode
 from bankd.status import ClusterVersion, MembershipReport, Newcomer
 from bankd.types import NodeId
 

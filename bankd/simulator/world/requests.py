@@ -10,7 +10,7 @@ from bankd.core.replica.effects import ReadDone, Result
 from bankd.errors import Refusal
 from bankd.simulator.history import records
 from bankd.simulator.history.records import Balance, Open, Operation, OutcomeOf, Record
-from bankd.simulator.world.plan import Move, Request
+from bankd.simulator.world.plans.plan import Move, Request
 from bankd.types import AtLeast, LogIndex, TransferStatus
 from bankd.wire import client_codec
 from bankd.wire.methods import Method

@@ -26,8 +26,8 @@ from bankd.errors import NodeError, Refusal
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plan import Fault, Request
-from bankd.simulator.world.plan_text import fault_text, request_words
+from bankd.simulator.world.plans.plan import Fault, Request
+from bankd.simulator.world.plans.text import fault_text, request_words
 from bankd.simulator.world.raft_text import show_event, show_message, show_persist
 from bankd.types import NodeId
 

@@ -15,7 +15,7 @@ from bankd.core.raft.log import RaftLog
 from bankd.simulator.campaign import one
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Broken, Seed
 from bankd.simulator.world.gossip import plan as gossip_plan
-from bankd.simulator.world.plan import Crash, Freeze, Move, Open, Operation, Plan
+from bankd.simulator.world.plans.plan import Crash, Freeze, Move, Open, Operation, Plan
 from bankd.types import AccountId, NodeId, TxId
 
 S = 10**9

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bankd.simulator.world.plan_text import loads
+from bankd.simulator.world.plans.text import loads
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = ROOT / "docs" / "simulator.md"

@@ -1,4 +1,4 @@
-"""Plans of gossip clusters as text. `tests/simulator/world/test_plan_text.py` tests what both kinds of plans share."""
+"""Plans of gossip clusters as text. `tests/simulator/world/plans/test_text.py` tests what both kinds of plans share."""
 
 from typing import get_args
 
@@ -6,7 +6,7 @@ import pytest
 
 from bankd.simulator.world.gossip.draw_plan import draw
 from bankd.simulator.world.gossip.plan import BrokenLinks, Fault, GossipPlan, OneWay, Pause, dumps, loads
-from bankd.simulator.world.plan_text import PlanInvalid
+from bankd.simulator.world.plans.text import PlanInvalid
 from tests.simulator.gossip.clusters import S, n
 
 EVERY_LINE = """\

@@ -13,7 +13,7 @@ from bankd.simulator.world.cluster import Cluster, Outcome, run
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.judges import Judges
-from bankd.simulator.world.plan import Fault, Move, Open, Operation, Plan, Request
+from bankd.simulator.world.plans.plan import Fault, Move, Open, Operation, Plan, Request
 from bankd.simulator.world.trace import ReplicaTrace
 from bankd.types import AccountId, NodeId, TxId
 

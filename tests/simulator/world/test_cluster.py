@@ -6,7 +6,7 @@ from bankd.core.raft.ready import Role, RoleChanged
 from bankd.core.replica import costs
 from bankd.simulator.world import process
 from bankd.simulator.world.cluster import Cluster, run
-from bankd.simulator.world.plan import Clog, Crash, LeadershipTransfer, Partition
+from bankd.simulator.world.plans.plan import Clog, Crash, LeadershipTransfer, Partition
 from bankd.types import NodeId
 from tests.simulator.world.clusters import MS, N1, NODES, Notes, S, first_leader, judged, plan
 

@@ -7,7 +7,7 @@ import pytest
 
 from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed, DiskFull
 from bankd.simulator.world.disk import PowerLost, SimDisk, SimFile
-from bankd.simulator.world.plan import DiskOdds
+from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
 
 DIRECTORY = Path("n1")

@@ -11,7 +11,18 @@ from bankd.errors import MustRefill
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.judges import Judges, Violation
-from bankd.simulator.world.plan import Crash, Fault, Limits, Move, Open, Operation, Plan, RaiseVersion, Rot, Upgrade
+from bankd.simulator.world.plans.plan import (
+    Crash,
+    Fault,
+    Limits,
+    Move,
+    Open,
+    Operation,
+    Plan,
+    RaiseVersion,
+    Rot,
+    Upgrade,
+)
 from bankd.storage.files.file_names import HISTORY_SUFFIX
 from bankd.types import TxId
 from tests.simulator.world.clusters import MS, N1, N2, N3, NODES, A, B, S, plan

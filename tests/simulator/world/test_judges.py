@@ -35,7 +35,7 @@ from bankd.simulator.history import records
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.judges import Judges, Violation
-from bankd.simulator.world.plan import Move, Open, Operation, Plan, ProductOptions
+from bankd.simulator.world.plans.plan import Move, Open, Operation, Plan, ProductOptions
 from bankd.status import DigestReport, LeadershipMoved, MembershipReport
 from bankd.storage.log.recovery import Recovered
 from bankd.types import LINEARIZABLE, Bounded

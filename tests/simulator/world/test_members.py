@@ -4,7 +4,7 @@ import attrs
 
 from bankd.core.raft.messages import Configuration
 from bankd.simulator.world.cluster import Cluster
-from bankd.simulator.world.plan import AddNode, Fault, Plan, RemoveNode, Wipe
+from bankd.simulator.world.plans.plan import AddNode, Fault, Plan, RemoveNode, Wipe
 from bankd.types import NodeId
 from tests.simulator.world.clusters import N1, N2, N3, NODES, S, judged, noted, plan
 

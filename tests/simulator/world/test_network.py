@@ -7,7 +7,7 @@ from bankd.core.raft.messages import HeartbeatRequest
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path
 from bankd.simulator.world.network import IN_TRANSIT_MAX, Network
-from bankd.simulator.world.plan import NetworkOdds, Storm
+from bankd.simulator.world.plans.plan import NetworkOdds, Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import DirectoryId
 from bankd.wire.hello import Hello, PeerRole

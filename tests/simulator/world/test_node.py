@@ -9,7 +9,7 @@ import pytest
 from bankd.core.replica.events import RoomForWrites, Ticked
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.machine import SUPERVISOR_NS
-from bankd.simulator.world.plan import (
+from bankd.simulator.world.plans.plan import (
     Crash,
     Fault,
     Freeze,

@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from bankd.simulator.world.cluster import Cluster
-from bankd.simulator.world.plan import Fault, Partition, Rot
+from bankd.simulator.world.plans.plan import Fault, Partition, Rot
 from bankd.simulator.world.random import Stream
 from tests.markers import long
 from tests.simulator.world.clusters import N2, NODES, S

@@ -10,9 +10,9 @@ import pytest
 
 from bankd.simulator.campaign.many import Campaign, CampaignOptions, Progress
 from bankd.simulator.campaign.run import CLUSTERS, Seed
-from bankd.simulator.world.draw_upgrade import FIRST_SEED
-from bankd.simulator.world.plan import Plan
-from bankd.simulator.world.plan_text import dumps, loads
+from bankd.simulator.world.draw.upgrade import FIRST_SEED
+from bankd.simulator.world.plans.plan import Plan
+from bankd.simulator.world.plans.text import dumps, loads
 
 FIRST = 1000
 # First seed, simulated seconds and number of seeds: short runs find more, and some things take their time.

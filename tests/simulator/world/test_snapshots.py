@@ -12,7 +12,7 @@ from bankd.core.replica.events import Event, SnapshotFailed, SnapshotReceived, S
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.judges import Judges
-from bankd.simulator.world.plan import Crash, Fault, Limits, Partition, Plan, Rot
+from bankd.simulator.world.plans.plan import Crash, Fault, Limits, Partition, Plan, Rot
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIX
 from bankd.storage.snapshots.format import file_name
 from bankd.types import LogIndex, NodeId

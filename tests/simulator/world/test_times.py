@@ -5,7 +5,7 @@ import pytest
 from bankd.core.replica import clocks
 from bankd.simulator.world import cluster
 from bankd.simulator.world.judges import Judges
-from bankd.simulator.world.plan_text import loads
+from bankd.simulator.world.plans.text import loads
 
 START = """
 seed 1

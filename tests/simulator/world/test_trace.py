@@ -4,7 +4,7 @@ import attrs
 
 from bankd.simulator.world.cluster import run
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plan import Crash, Partition
+from bankd.simulator.world.plans.plan import Crash, Partition
 from bankd.simulator.world.trace import ReplicaTrace, Trace
 from tests.simulator.world.clusters import MS, N1, N2, NODES, S, plan
 

@@ -5,7 +5,7 @@ import attrs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Moved, Refused
 from bankd.simulator.world.cluster import Cluster
-from bankd.simulator.world.plan import Downgrade, Fault, Move, Operation, Plan, RaiseVersion, Upgrade
+from bankd.simulator.world.plans.plan import Downgrade, Fault, Move, Operation, Plan, RaiseVersion, Upgrade
 from bankd.types import NodeId, TxId
 from tests.simulator.world.clusters import MS, N1, N2, N3, NODES, A, B, S, judged, noted, plan
 

@@ -25,7 +25,7 @@ from bankd.simulator.world.gossip.judges import GossipJudge, GossipLimits, disag
 from bankd.simulator.world.gossip.network import GossipNetwork
 from bankd.simulator.world.gossip.plan import Fault, GossipPlan
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plan_text import fault_text
+from bankd.simulator.world.plans.text import fault_text
 from bankd.simulator.world.trace import WORLD, Trace
 
 SHOWN_MAX: Final = 5  # disagreements, of up to 40,000

@@ -1,4 +1,4 @@
-"""Draw the plan of a gossip cluster from a seed: every run gets its own mix of faults (see `world/draw_plan.py`).
+"""Draw the plan of a gossip cluster from a seed: every run gets its own mix of faults (see `world/draw/plan.py`).
 
 Most clusters are small, because most faults need only three members. Some have 50 members, a few have 200 and little time.
 The product promises to survive everything that is drawn.
@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from bankd.core.gossip.options import MeshOptions
-from bankd.simulator.world import draw_faults as replica_faults
+from bankd.simulator.world.draw import faults as replica_faults
 from bankd.simulator.world.gossip.plan import (
     BrokenLinks,
     Busy,
@@ -30,7 +30,7 @@ from bankd.simulator.world.gossip.plan import (
     Split,
     Twin,
 )
-from bankd.simulator.world.plan import Storm, Wipe
+from bankd.simulator.world.plans.plan import Storm, Wipe
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
 

@@ -38,7 +38,7 @@ from bankd.simulator.world.gossip.plan import (
     Split,
     Twin,
 )
-from bankd.simulator.world.plan import LastingFault, Storm, Wipe
+from bankd.simulator.world.plans.plan import LastingFault, Storm, Wipe
 from bankd.types import ClusterId, DirectoryId, NodeId
 from bankd.wire.gossip_codec import decode_gossip_message, encode_gossip_message
 

@@ -16,7 +16,7 @@ from bankd.core.gossip.ready import Member, MeshReady
 from bankd.simulator.world.clocks import Clock, EventQueue
 from bankd.simulator.world.gossip.network import GossipNetwork
 from bankd.simulator.world.gossip.plan import Fault
-from bankd.simulator.world.plan import NodeTraits
+from bankd.simulator.world.plans.plan import NodeTraits
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import ClusterId, DirectoryId, NodeId
 

@@ -39,7 +39,7 @@ from bankd.simulator.world.gossip.plan import (
     Twin,
 )
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plan import Storm, Wipe
+from bankd.simulator.world.plans.plan import Storm, Wipe
 from bankd.types import DirectoryId, NodeId
 
 LOSS_PPM_MAX: Final = 50_000

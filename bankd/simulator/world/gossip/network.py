@@ -17,7 +17,7 @@ from bankd.core.gossip.messages import Envelope, PushPull
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.gossip.plan import BrokenLinks, Odds, OneWay, Split
 from bankd.simulator.world.links import Path
-from bankd.simulator.world.plan import Storm
+from bankd.simulator.world.plans.plan import Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import NodeId
 from bankd.wire.gossip_codec import decode_gossip_message, encode_gossip_message

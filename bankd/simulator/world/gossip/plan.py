@@ -1,6 +1,6 @@
 """What a run does to a gossip cluster, as data: its members, how they gossip, the network, and the times of all faults.
 
-It is drawn, saved, carried out and shrunk like the plan of a cluster of replicas (`bankd/simulator/world/plan.py`).
+It is drawn, saved, carried out and shrunk like the plan of a cluster of replicas (`bankd/simulator/world/plans/plan.py`).
 
 The first `seeds` members are in the configuration of every member. A member starts there, and the halves of a split cluster
 find each other there. So seeds keep their addresses, and at least one of them runs at the end.
@@ -12,8 +12,8 @@ from typing import Final
 import attrs
 
 from bankd.core.gossip.options import MeshOptions
-from bankd.simulator.world.plan import LastingFault, LinkFault, NodeFault, Storm, Wipe
-from bankd.simulator.world.plan_text import PlanFormat
+from bankd.simulator.world.plans.plan import LastingFault, LinkFault, NodeFault, Storm, Wipe
+from bankd.simulator.world.plans.text import PlanFormat
 from bankd.types import NodeId
 
 

@@ -22,13 +22,13 @@ from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.errors import Code, Refusal
-from bankd.simulator.world.judges.bank import Bank
-from bankd.simulator.world.judges.commits import Commits
-from bankd.simulator.world.judges.elections import Elections
+from bankd.simulator.world.judges.consensus.commits import Commits
+from bankd.simulator.world.judges.consensus.elections import Elections
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
-from bankd.simulator.world.judges.states import States
+from bankd.simulator.world.judges.state.bank import Bank
+from bankd.simulator.world.judges.state.states import States
 from bankd.simulator.world.judges.waiting_calls import WaitingCall, WaitingCalls
-from bankd.simulator.world.plan import Plan
+from bankd.simulator.world.plans.plan import Plan
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport
 from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, TimeNs
 from bankd.wire.entries import encode_batch_head

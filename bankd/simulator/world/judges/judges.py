@@ -20,26 +20,26 @@ from bankd.simulator.history.records import Record
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.judges.answers import Answers
-from bankd.simulator.world.judges.bank import Bank
-from bankd.simulator.world.judges.commits import Commits
-from bankd.simulator.world.judges.disks import Disks
-from bankd.simulator.world.judges.elections import Elections
-from bankd.simulator.world.judges.flow_control import FlowControl
-from bankd.simulator.world.judges.history_files import HistoryFiles
-from bankd.simulator.world.judges.leaders import Leaders
-from bankd.simulator.world.judges.log_compaction import LogCompaction
-from bankd.simulator.world.judges.logs import Logs
-from bankd.simulator.world.judges.membership import MembershipChanges
+from bankd.simulator.world.judges.consensus.commits import Commits
+from bankd.simulator.world.judges.consensus.disks import Disks
+from bankd.simulator.world.judges.consensus.elections import Elections
+from bankd.simulator.world.judges.consensus.flow_control import FlowControl
+from bankd.simulator.world.judges.consensus.leaders import Leaders
+from bankd.simulator.world.judges.consensus.log_compaction import LogCompaction
+from bankd.simulator.world.judges.consensus.logs import Logs
+from bankd.simulator.world.judges.consensus.membership import MembershipChanges
+from bankd.simulator.world.judges.consensus.refills import Refills
+from bankd.simulator.world.judges.consensus.sent_messages import SentMessages
 from bankd.simulator.world.judges.progress import Progress
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.judges.refills import Refills
-from bankd.simulator.world.judges.sent_messages import SentMessages
-from bankd.simulator.world.judges.snapshots import Snapshots
-from bankd.simulator.world.judges.states import States
+from bankd.simulator.world.judges.state.bank import Bank
+from bankd.simulator.world.judges.state.history_files import HistoryFiles
+from bankd.simulator.world.judges.state.snapshots import Snapshots
+from bankd.simulator.world.judges.state.states import States
 from bankd.simulator.world.judges.times import Times
 from bankd.simulator.world.judges.versions import Versions
 from bankd.simulator.world.judges.waiting_calls import WaitingCalls
-from bankd.simulator.world.plan import Fault, Plan, Request, Wipe
+from bankd.simulator.world.plans.plan import Fault, Plan, Request, Wipe
 from bankd.types import LogIndex, NodeId, Term
 
 ABOUT_SNAPSHOTS: Final = frozenset({SnapshotSealed, SnapshotFailed, SnapshotReceived})

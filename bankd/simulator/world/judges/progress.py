@@ -14,7 +14,7 @@ from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.plan import Move, OlderCopy, Plan, Request, Rot, Wipe
+from bankd.simulator.world.plans.plan import Move, OlderCopy, Plan, Request, Rot, Wipe
 from bankd.types import LINEARIZABLE, NodeId
 
 NEVER_NS: Final = 2**63

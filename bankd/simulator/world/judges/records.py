@@ -16,7 +16,7 @@ from bankd.core.raft.messages import Configuration, Entry, HardState, SnapshotRe
 from bankd.core.raft.ready import Persist
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.simulator.world.judges.log_records import Chain, Log, is_quorum
-from bankd.simulator.world.plan import OlderCopy, Plan, Rot, Wipe
+from bankd.simulator.world.plans.plan import OlderCopy, Plan, Rot, Wipe
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 
 SNAPSHOTS_KEPT: Final = 2  # by every node; entries that fewer snapshots cover must stay in the log

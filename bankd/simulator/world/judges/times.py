@@ -19,7 +19,7 @@ from bankd.core.replica.events import Event, Received
 from bankd.simulator.world.clocks import Clock
 from bankd.simulator.world.judges.log_records import is_quorum
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
-from bankd.simulator.world.plan import ClockJump, Downgrade, Fault, NodeTraits, Plan
+from bankd.simulator.world.plans.plan import ClockJump, Downgrade, Fault, NodeTraits, Plan
 from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
 from bankd.wire.entries import decode_batch

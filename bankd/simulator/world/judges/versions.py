@@ -20,7 +20,7 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, l
 from bankd.errors import UnknownEntryVersion
 from bankd.simulator.world.judges.log_records import configuration_in
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.plan import Downgrade, Fault, Plan, Upgrade
+from bankd.simulator.world.plans.plan import Downgrade, Fault, Plan, Upgrade
 from bankd.types import LogIndex, NodeId, TimeNs
 from bankd.wire.entries import decode_batch, encode_batch_head
 

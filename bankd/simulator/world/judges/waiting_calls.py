@@ -30,7 +30,7 @@ from bankd.core.replica.events import (
 from bankd.errors import Code, Refusal
 from bankd.simulator.world.clocks import Clock
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
-from bankd.simulator.world.plan import NodeTraits, Plan
+from bankd.simulator.world.plans.plan import NodeTraits, Plan
 from bankd.types import LogIndex, NodeId, Term
 
 LATE_TICKS_MAX: Final = 4  # a node checks deadlines every so many ticks

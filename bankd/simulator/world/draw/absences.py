@@ -1,0 +1,89 @@
+"""Draw nodes that are away for long, so that the others' logs become too short, and they need a snapshot.
+
+An absence is a crash or a partition of up to half the time. When it ends, and the snapshot is sent, another fault may happen: the receiver ends in the
+middle of a disk operation, or its disk is slow or full; senders end one after the other, or leadership is transferred; the connection is lost again.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from bankd.simulator.world.draw.faults import CRASH_OPERATIONS_MAX, Draw, isolated
+from bankd.simulator.world.plans.plan import (
+    Crash,
+    Fault,
+    FullDisk,
+    LeadershipTransfer,
+    Partition,
+    ProductOptions,
+    SlowDisk,
+)
+from bankd.simulator.world.random import PPM, Stream
+from bankd.types import NodeId
+
+ABSENCES_MAX: Final = 3  # of one run
+CUT_OFF_ONLY_PPM: Final = 350_000  # of runs with absences: no process ends
+
+
+def draw_absences(
+    stream: Stream, nodes: Sequence[NodeId], product: ProductOptions, safety_ns: int
+) -> tuple[Fault, ...]:
+    draw = Draw(stream, nodes, product.election_timeout_ns, safety_ns)
+    no_ends = stream.chance(CUT_OFF_ONLY_PPM)
+    away = [fault for _ in range(stream.between(1, ABSENCES_MAX)) for fault in _absence(draw, no_ends=no_ends)]
+    return tuple(fault for fault in away if fault.at_ns < safety_ns)
+
+
+def _absence(draw: Draw, *, no_ends: bool) -> Iterator[Fault]:
+    """One node is away, and another fault happens about when it returns."""
+    stream, nodes = draw.stream, draw.stream.shuffled(draw.nodes)
+    at_ns = stream.below(draw.safety_ns // 2)
+    for_ns = stream.between(draw.safety_ns // 6, draw.safety_ns // 2)
+    if no_ends or stream.chance(PPM // 2):
+        yield Partition(at_ns, for_ns, tuple(isolated(nodes, stream)))
+    else:
+        yield Crash(at_ns, for_ns, nodes[0], power=stream.chance(PPM // 2))
+    at_return = WITHOUT_ENDS if no_ends else WITHOUT_ENDS + WITH_ENDS
+    yield from stream.pick(at_return)(draw, nodes, at_ns + for_ns + stream.below(draw.timeout_ns))
+
+
+AtReturn = Callable[[Draw, Sequence[NodeId], int], Iterator[Fault]]  # the first of the nodes was away
+
+
+def nothing_else(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    yield from ()
+
+
+def leader_changes(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    yield from (LeadershipTransfer(at_ns, draw.timeout_ns, node) for node in nodes[1:])
+
+
+def lost_again(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    yield Partition(at_ns, draw.stream.between(1, 3 * draw.timeout_ns), tuple(isolated(nodes, draw.stream)))
+
+
+def slow_again(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    yield SlowDisk(at_ns, 8 * draw.timeout_ns, nodes[0], draw.stream.below(draw.timeout_ns // 2))
+
+
+def receiver_ends(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    """In the middle of a disk operation. Storing a snapshot needs a dozen."""
+    stream = draw.stream
+    operations, for_ns = stream.between(1, CRASH_OPERATIONS_MAX), stream.between(1, 3 * draw.timeout_ns)
+    yield Crash(at_ns, for_ns, nodes[0], power=stream.chance(PPM // 2), operations=operations)
+
+
+def sender_ends(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    """Any node may send it, so one after the other ends."""
+    for node in nodes[1:]:
+        for_ns = draw.stream.between(1, draw.timeout_ns)
+        yield Crash(at_ns, for_ns, node, power=draw.stream.chance(PPM // 2))
+        at_ns += for_ns + draw.stream.below(2 * draw.timeout_ns)
+
+
+def receiver_is_full(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
+    for_ns = draw.stream.between(1, 8 * draw.timeout_ns)
+    yield FullDisk(at_ns, for_ns, nodes[0], noticed=draw.stream.chance(PPM // 2))
+
+
+WITHOUT_ENDS: Final[tuple[AtReturn, ...]] = (nothing_else, leader_changes, lost_again, slow_again)
+WITH_ENDS: Final[tuple[AtReturn, ...]] = (receiver_ends, receiver_ends, sender_ends, receiver_is_full)

@@ -1,0 +1,161 @@
+"""Draw the calls of the clients: few accounts, which are all busy, and ids that are used again.
+
+One client opens each account at the beginning, and a few are opened again later. The other calls are spread evenly, or many clients call at the same
+moment, so that writes share an entry and reads share a round. Each run makes some of its calls during a fault or soon after. A transfer moves a little, or
+more than the balance. It may name an unknown account, or break a rule so that every node refuses it. Clients sometimes use an id again, with the same
+fields or with others (C03, M3).
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from bankd.simulator.history.records import Balance, Open, OutcomeOf
+from bankd.simulator.world.plans.plan import READ_MODES, ClockJump, Fault, Move, Operation, Request
+from bankd.simulator.world.random import PPM, Stream
+from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, AccountId, TxId
+
+MS: Final = 1_000_000
+
+CLIENTS: Final = (1, 2, 4, 8, 30, 100, 100, 100)
+ACCOUNTS: Final = (2, 3, 6, 20)
+OPERATIONS: Final = (50, 300, 1_000, 2_000)
+SHORT_NS: Final = 20_000_000_000  # a shorter run has proportionally fewer calls
+ROWS_MAX: Final = (1, 1, 1, 5, 60)
+BALANCES: Final = (0, 100, 10_000, BALANCE_MAX // 3)
+OPENING_NS: Final = 200 * MS  # all accounts are opened by then
+CROWD_PPM: Final = 700_000  # of runs
+CROWDS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # within which all clients call
+AT_FAULTS_PPM: Final = (200_000, 500_000, 700_000, 950_000)  # of calls are made during a fault, by run
+AFTER_FAULT_NS: Final = 500 * MS
+
+OPENS_AGAIN_PPM: Final = 20_000
+MOVE_PPM: Final = (300_000, 700_000, 950_000)  # of the operations, by run; the rest are reads
+UNKNOWN_ACCOUNT_PPM: Final = 20_000
+SAME_ACCOUNT_PPM: Final = 50_000  # of calls
+REUSES_ID_PPM: Final = (0, 20_000, 200_000)
+SAME_FIELDS_PPM: Final = 500_000
+
+ROWS_REMEMBERED_MAX: Final = 64  # that may be used again
+UNKNOWN_ACCOUNT: Final = AccountId("nobody")
+
+assert max(ROWS_MAX) <= BATCH_TRANSFERS_MAX
+
+Row = tuple[TxId, AccountId, AccountId, int]
+
+
+def draw_operations(
+    stream: Stream, safety_ns: int, faults: Sequence[Fault] = (), count_max: int | None = None
+) -> tuple[int, tuple[Operation, ...]]:
+    """The number of clients, and their calls in the order of their times.
+
+    `count_max`: at most so many calls, openings at the beginning not counted. None: no limit.
+    """
+    clients = stream.pick(CLIENTS)
+    caller = Caller(stream, [AccountId(f"a{number}") for number in range(stream.pick(ACCOUNTS))])
+    opens = [
+        Operation(stream.below(min(OPENING_NS, safety_ns)), stream.below(clients), caller.opening(account))
+        for account in caller.accounts
+    ]
+    count = stream.pick(OPERATIONS) * min(safety_ns, SHORT_NS) // SHORT_NS
+    times = draw_times(stream, min(count, count_max or count), clients, faults, safety_ns)
+    calls = [Operation(at_ns, client, caller.request()) for at_ns, client in sorted(times)]
+    return clients, tuple(sorted([*opens, *calls], key=lambda operation: operation.at_ns))
+
+
+def draw_times(
+    stream: Stream, count: int, clients: int, faults: Sequence[Fault], safety_ns: int
+) -> list[tuple[int, int]]:
+    """When each client calls, at any time or during faults."""
+    at_faults_ppm = stream.pick(AT_FAULTS_PPM) if faults else 0
+
+    def time() -> int:
+        return _at_a_fault(stream, faults, safety_ns) if stream.chance(at_faults_ppm) else stream.below(safety_ns)
+
+    if not stream.chance(CROWD_PPM):
+        return [(time(), stream.below(clients)) for _ in range(count)]
+    times: list[tuple[int, int]] = []
+    crowd_ns = stream.pick(CROWDS_NS)
+    while len(times) < count:
+        begins_ns = time()
+        times += [(min(begins_ns + stream.below(crowd_ns), safety_ns - 1), client) for client in range(clients)]
+    return times[:count]
+
+
+def _at_a_fault(stream: Stream, faults: Sequence[Fault], safety_ns: int) -> int:
+    fault = stream.pick(faults)
+    lasts_ns = 0 if isinstance(fault, ClockJump) else min(fault.for_ns, safety_ns - fault.at_ns)
+    return min(fault.at_ns + stream.below(lasts_ns + AFTER_FAULT_NS), safety_ns - 1)
+
+
+@attrs.define(eq=False)
+class Caller:
+    """Draws the calls one by one."""
+
+    stream: Stream
+    accounts: list[AccountId]
+    balance_max: int = 0
+    rows_max: int = 1
+    move_ppm: int = 0
+    reuses_id_ppm: int = 0
+    _rows: list[Row] = attrs.field(factory=list)  # sent before
+    _ids: int = 0
+
+    def __attrs_post_init__(self) -> None:
+        stream = self.stream
+        self.balance_max, self.rows_max = stream.pick(BALANCES), stream.pick(ROWS_MAX)
+        self.move_ppm, self.reuses_id_ppm = stream.pick(MOVE_PPM), stream.pick(REUSES_ID_PPM)
+
+    def request(self) -> Request:
+        stream = self.stream
+        if stream.chance(OPENS_AGAIN_PPM):
+            return self.opening(stream.pick(self.accounts))
+        if stream.chance(self.move_ppm):
+            return self.move()
+        mode = stream.pick(tuple(READ_MODES.values()))
+        if stream.chance(PPM // 4) and self._rows:
+            return OutcomeOf(stream.pick(self._rows)[0], mode)
+        return Balance(self.account(), mode)
+
+    def opening(self, account: AccountId) -> Open:
+        request_id = None if self.stream.chance(PPM // 4) else self.new_id()
+        return Open(account, self.stream.between(0, self.balance_max), request_id)
+
+    def move(self) -> Move:
+        rows = [self.row() for _ in range(self.stream.between(1, self.rows_max))]
+        tx_ids, sources, targets, amounts = zip(*rows, strict=True)
+        return Move(tx_ids, sources, targets, amounts)
+
+    def row(self) -> Row:
+        stream = self.stream
+        source = self.account()
+        fields = source, self.target(source), self.amount()
+        if self._rows and stream.chance(self.reuses_id_ppm):
+            before = stream.pick(self._rows)
+            return before if stream.chance(SAME_FIELDS_PPM) else (before[0], *fields)
+        row = (self.new_id(), *fields)
+        self._keep(row)
+        return row
+
+    def account(self) -> AccountId:
+        return UNKNOWN_ACCOUNT if self.stream.chance(UNKNOWN_ACCOUNT_PPM) else self.stream.pick(self.accounts)
+
+    def target(self, source: AccountId) -> AccountId:
+        """Seldom the same account: nodes refuse a whole call with such a row."""
+        others = [account for account in self.accounts if account != source]
+        return self.account() if self.stream.chance(SAME_ACCOUNT_PPM // self.rows_max) else self.stream.pick(others)
+
+    def amount(self) -> int:
+        """Sometimes more than the balance."""
+        return self.stream.between(1, max(1, self.stream.pick((10, self.balance_max // 4, self.balance_max))))
+
+    def new_id(self) -> TxId:
+        self._ids += 1
+        return TxId(f"t{self._ids}")
+
+    def _keep(self, row: Row) -> None:
+        if len(self._rows) < ROWS_REMEMBERED_MAX:
+            self._rows.append(row)
+        else:
+            self._rows[self.stream.below(ROWS_REMEMBERED_MAX)] = row

@@ -1,0 +1,113 @@
+"""Draw membership changes: nodes that join, learners that become voters, members that leave or are replaced.
+
+An operator asks for one change after the other. Some follow before the last one is done, and some have so little time that they remain unfinished. Most changes
+make sense after those before them. Others are arbitrary, and may be refused. A node that lost its disk is removed, and added again under its old name.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from bankd.simulator.world.plans.plan import AddNode, Fault, MemberChange, ProductOptions, RemoveNode, ReplaceNode, Wipe
+from bankd.simulator.world.random import Stream
+from bankd.types import NodeId
+
+JOINING_MAX: Final = 3
+NODES_MAX: Final = 9
+CHANGES_MAX: Final = (3, 10, 30)
+LENGTHS: Final = (3, 10, 30, 100)  # of time for one change at most, in election timeouts
+GAPS: Final = (1, 5, 20)  # between two changes at most, in election timeouts
+VOTERS_MIN: Final = (1, 2, 3, 3, 3, 3)
+ARBITRARY_PPM: Final = 150_000  # of changes are arbitrary
+RETURN: Final = 40  # election timeouts, to remove or to add a node that lost its disk
+LEARNER_PPM: Final = 300_000  # of nodes that are added
+
+
+@attrs.define(eq=False)
+class Roles:
+    """The role of each node, if all changes so far succeed."""
+
+    voters: list[NodeId]
+    learners: list[NodeId]
+    waiting: list[NodeId]
+    voters_min: int
+
+
+def draw_joining(stream: Stream, founders: Sequence[NodeId]) -> tuple[NodeId, ...]:
+    """Nodes that run, but are not members yet."""
+    count = min(stream.between(1, JOINING_MAX), NODES_MAX - len(founders))
+    return tuple(NodeId(f"n{number}") for number in range(len(founders) + 1, len(founders) + count + 1))
+
+
+def draw_changes(
+    stream: Stream,
+    founders: Sequence[NodeId],
+    joining: Sequence[NodeId],
+    damage: Sequence[Fault],
+    product: ProductOptions,
+    safety_ns: int,
+) -> tuple[Fault, ...]:
+    """One change after the other, and those for nodes that lost their disks."""
+    timeout_ns = product.election_timeout_ns
+    roles = Roles([*founders], [], [*joining], stream.pick(VOTERS_MIN))
+    gap_ns_max = min(timeout_ns * stream.pick(GAPS), safety_ns // 4)
+    for_ns_max = timeout_ns * stream.pick(LENGTHS)
+    changes = [change for fault in damage if isinstance(fault, Wipe) for change in _return(stream, fault, timeout_ns)]
+    at_ns = stream.below(safety_ns // 4)
+    for _ in range(stream.between(1, stream.pick(CHANGES_MAX))):
+        for_ns = stream.between(timeout_ns // 2, for_ns_max)
+        if stream.chance(ARBITRARY_PPM):
+            changes.append(_arbitrary_change(stream, at_ns, for_ns, [*founders, *joining]))
+        else:
+            changes.append(_sensible_change(stream, at_ns, for_ns, roles))
+        at_ns += stream.below(gap_ns_max)
+    return tuple(change for change in changes if change.at_ns < safety_ns)
+
+
+def _return(stream: Stream, lost: Wipe, timeout_ns: int) -> Iterator[MemberChange]:
+    """Remove the old node, and add the new one with its name."""
+    at_ns = lost.at_ns + stream.below(lost.for_ns + 2 * timeout_ns)
+    yield RemoveNode(at_ns, RETURN * timeout_ns, lost.node)
+    yield AddNode(
+        at_ns + stream.below(4 * timeout_ns), RETURN * timeout_ns, lost.node, learner=stream.chance(LEARNER_PPM)
+    )
+
+
+def _arbitrary_change(stream: Stream, at_ns: int, for_ns: int, nodes: Sequence[NodeId]) -> MemberChange:
+    node, by = stream.shuffled(nodes)[:2]
+    changes: Sequence[MemberChange] = (
+        AddNode(at_ns, for_ns, node),
+        AddNode(at_ns, for_ns, node, learner=True),
+        RemoveNode(at_ns, for_ns, node),
+        ReplaceNode(at_ns, for_ns, node, by),
+    )
+    return stream.pick(changes)
+
+
+def _sensible_change(stream: Stream, at_ns: int, for_ns: int, roles: Roles) -> MemberChange:
+    kinds = [
+        *["promote"] * 2 * bool(roles.learners),
+        *["add", "replace"] * bool(roles.waiting),
+        *["remove"] * (len(roles.voters) > roles.voters_min),
+    ]
+    match stream.pick(kinds or ["none"]):
+        case "promote":
+            roles.voters.append(node := _taken(stream, roles.learners))
+            return AddNode(at_ns, for_ns, node)
+        case "add":
+            node, learner = _taken(stream, roles.waiting), stream.chance(LEARNER_PPM)
+            (roles.learners if learner else roles.voters).append(node)
+            return AddNode(at_ns, for_ns, node, learner)
+        case "replace":
+            by = _taken(stream, roles.waiting)
+            node = _taken(stream, roles.voters)
+            roles.voters.append(by)
+            return ReplaceNode(at_ns, for_ns, node, by)
+        case "remove":
+            return RemoveNode(at_ns, for_ns, _taken(stream, roles.voters))
+    return AddNode(at_ns, for_ns, stream.pick(roles.voters))
+
+
+def _taken(stream: Stream, nodes: list[NodeId]) -> NodeId:
+    return nodes.pop(stream.below(len(nodes)))

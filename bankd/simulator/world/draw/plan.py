@@ -1,0 +1,227 @@
+"""Draw a plan from a seed: every run gets its own mix of faults.
+
+Swarm testing (Groce et al., "Swarm Testing", ISSTA 2012): runs that leave out most kinds of faults and have many of the others find more than runs with
+all of them. So each kind of fault is on or off, each range is drawn from a few very different ones, and durations are multiples of the election timeout.
+
+The product promises to survive everything that is drawn (docs/reliability.md). Disks are damaged (`draw_damage`), and nodes stay down, in one minority of a
+run. Older copies and empty directories are drawn only where the other nodes can detect them: they have met the node in a start that its directory does
+not know (D09, D10).
+
+Most runs take snapshots, many of them far more often than an operator would. So logs become short, and nodes that were away need a snapshot.
+
+After the repair delays and slow syncs continue, with limits that leave enough time to make progress in ten election timeouts (V1). In a run with *tight*
+limits a follower gets little more than one entry at a time. So such a run has few calls, and fast messages that are seldom lost.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.filed import FILE_ROWS
+from bankd.simulator.world.draw.absences import draw_absences
+from bankd.simulator.world.draw.calls import draw_operations
+from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
+from bankd.simulator.world.draw.faults import draw_faults
+from bankd.simulator.world.draw.membership import draw_changes, draw_joining
+from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_upgrade, with_memos
+from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
+from bankd.simulator.world.random import PPM, Stream
+from bankd.types import NodeId
+
+US: Final = 1_000
+MS: Final = 1_000_000
+S: Final = 1_000_000_000
+
+SAFETY_NS: Final = 60 * S
+
+NODES: Final = (3, 3, 3, 4, 5, 5, 6, 7)
+HEARTBEATS_NS: Final = (20 * MS, 50 * MS, 100 * MS, 100 * MS, 100 * MS, 300 * MS)
+HEARTBEATS_PER_TIMEOUT: Final = (3, 5, 10, 10, 20)
+SEGMENTS_BYTES: Final = (4 << 10, 16 << 10, 64 << 10, 64 << 10, 1 << 20)
+WAITING_CALLS_MAX: Final = (1, 4, 30, 1_000, 1_000, 1_000, 10_000)
+ENTRIES_BYTES_MAX: Final = (1, 2_000, 1 << 20, 1 << 20, 1 << 20)
+UNCOMMITTED_BYTES_MAX: Final = (1, 5_000, 100_000, 64 << 20, 64 << 20)
+READS_WAITING_MAX: Final = (1, 3, 1_024, 1_024)
+APPENDS_BYTES_MAX: Final = (2_000, 10_000, 1 << 20, 1 << 20)
+WINDOWS_MESSAGES_MAX: Final = (8, 64, 64)
+WINDOWS_BYTES_MAX: Final = (50_000, 16 << 20)
+TIGHT_PPM: Final = 150_000  # of runs
+TIGHT_APPENDS_BYTES_MAX: Final = (1, 1, 200, 1_000)  # with the first, an append has one entry
+TIGHT_WINDOWS_MESSAGES_MAX: Final = (1, 1, 2, 5, 64)
+TIGHT_WINDOWS_BYTES_MAX: Final = (1, 1_000, 16 << 20)
+TIGHT_LOSS_PPM_MAX: Final = 20_000
+TIGHT_OPERATIONS_MAX: Final = 150
+
+ODDS_PPM: Final = (0, 0, 0, 1_000, 20_000, 100_000)
+DRIFTS_PPM: Final = (0, 0, 200, 10_000, 100_000)
+TURNS_NS: Final = (0, 100 * US, 2 * MS, 20 * MS)
+WALL_OFFSETS_NS: Final = (0, 0, 50 * MS, 3_600 * S)
+WRONG_CLOCKS_PPM: Final = 400_000  # of runs have a minority of clocks that are much further off
+WRONG_CLOCKS_NS_MAX: Final = (20 * S, 31 * 86_400 * S, 3_650 * 86_400 * S)
+SYNCS_NS_MAX: Final = (200 * US, 2 * MS, 2 * MS, 20 * MS)
+SLOW_SYNCS_PPM: Final = (0, 0, 2_000, 50_000)
+SLOW_SYNC_FACTOR_MAX: Final = 100  # see DiskOdds
+
+ENCODED_PPM: Final = 125_000  # of runs encode and decode messages
+PROMPT_PPM: Final = 250_000  # of nodes take a turn for every event
+SNAPSHOTS_PPM: Final = 670_000  # of runs
+SNAPSHOTS_EVERY: Final = (3, 10, 30, 100, 300)
+SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)
+SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
+SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
+HISTORY_FILES_ROWS: Final = (20, 60, 300)  # so that most runs of the new program have many files
+SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)  # mostly none for a file, or no log would grow long
+ABSENCES_PPM: Final = 750_000  # of runs with snapshots: nodes are away for long
+DAMAGED_PPM: Final = 350_000  # of runs: the disks of a minority are damaged
+CHANGES_PPM: Final = 400_000  # of runs: members change
+LOST_DISK_PPM: Final = 250_000  # of these: a node loses its disk, and is removed and added again
+STAYING_DOWN_PPM: Final = 300_000  # of runs: a minority stays down
+
+
+def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_NS) -> Plan:
+    """The plan of this seed, the same in every process until the `draw_*` modules change. `nodes_count` None: drawn."""
+    stream = Stream(seed, "swarm")
+    drawn_count = stream.pick(NODES)
+    nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
+    product, snapshots = draw_product(stream), Stream(seed, "swarm snapshots")
+    takes_snapshots = snapshots.chance(SNAPSHOTS_PPM)
+    has_absences = takes_snapshots and snapshots.chance(ABSENCES_PPM)
+    if takes_snapshots:
+        product = draw_snapshots(product, snapshots, SNAPSHOTS_EVERY_AWAY if has_absences else SNAPSHOTS_EVERY)
+    tight = stream.chance(TIGHT_PPM)
+    minority = draw_minority(nodes, stream)
+    stays_down = minority if stream.chance(STAYING_DOWN_PPM) else ()
+    disks = Stream(seed, "swarm disks")
+    damage = draw_damage(disks, minority, safety_ns) if disks.chance(DAMAGED_PPM) else Damage()
+    founders, members = nodes, Stream(seed, "swarm members")
+    joining: tuple[NodeId, ...] = ()
+    changes: tuple[Fault, ...] = ()
+    if nodes_count is None and members.chance(CHANGES_PPM):
+        joining = draw_joining(members, founders)
+        nodes = founders + joining
+        if not damage.faults and members.chance(LOST_DISK_PPM):
+            damage = draw_lost_disk(members, founders, safety_ns)
+        changes = draw_changes(members, founders, joining, damage.faults, product, safety_ns)
+    leaving = () if damage.faults else stays_down
+    others = draw_faults(Stream(seed, "swarm faults"), nodes, leaving, product, safety_ns) + changes
+    clients, operations = draw_operations(
+        Stream(seed, "swarm calls"), safety_ns, damage.among(others), count_max=TIGHT_OPERATIONS_MAX if tight else None
+    )
+    if has_absences:
+        others += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
+    upgraded, upgrades = frozenset[NodeId](), Stream(seed, "swarm upgrades")
+    if seed >= FIRST_SEED and upgrades.chance(UPGRADES_PPM):
+        upgraded, replaced = draw_upgrade(upgrades, nodes, safety_ns)
+        others += replaced
+        operations = tuple(with_memos(upgrades, operations))
+    elif seed >= FIRST_SEED:
+        upgraded = frozenset(nodes)
+    limits, history = draw_limits(stream, tight=tight), Stream(seed, "swarm history")
+    return Plan(
+        seed=seed,
+        nodes=nodes,
+        clients=clients,
+        safety_ns=safety_ns,
+        product=product,
+        limits=attrs.evolve(
+            limits,
+            snapshot_chunk_bytes=snapshots.pick(SNAPSHOT_CHUNKS_BYTES),
+            history_file_rows=history.pick(HISTORY_FILES_ROWS),
+            snapshot_rows=history.pick(SNAPSHOTS_ROWS),
+        ),
+        network=draw_network(product, stream, tight=tight),
+        disk=draw_disk(product, stream),
+        traits=with_wrong_clocks(draw_traits(len(nodes), product, stream), nodes, Stream(seed, "wrong clocks")),
+        faults=damage.among(others),
+        operations=operations,
+        stays_down=frozenset(stays_down),
+        joining=frozenset(joining),
+        upgraded=upgraded,
+    )
+
+
+def draw_product(stream: Stream) -> ProductOptions:
+    heartbeat_ns = stream.pick(HEARTBEATS_NS)
+    return ProductOptions(
+        heartbeat_ns=heartbeat_ns,
+        election_timeout_ns=heartbeat_ns * stream.pick(HEARTBEATS_PER_TIMEOUT),
+        segment_bytes=stream.pick(SEGMENTS_BYTES),
+        waiting_calls_max=stream.pick(WAITING_CALLS_MAX),
+    )
+
+
+def draw_snapshots(product: ProductOptions, stream: Stream, every: Sequence[int]) -> ProductOptions:
+    return attrs.evolve(
+        product, snapshot_every=stream.pick(every), snapshot_every_bytes=stream.pick(SNAPSHOTS_EVERY_BYTES)
+    )
+
+
+def draw_limits(stream: Stream, *, tight: bool) -> Limits:
+    return Limits(
+        entry_bytes_max=stream.pick(ENTRIES_BYTES_MAX),
+        append_bytes_max=stream.pick(TIGHT_APPENDS_BYTES_MAX if tight else APPENDS_BYTES_MAX),
+        inflight_messages_max=stream.pick(TIGHT_WINDOWS_MESSAGES_MAX if tight else WINDOWS_MESSAGES_MAX),
+        inflight_bytes_max=stream.pick(TIGHT_WINDOWS_BYTES_MAX if tight else WINDOWS_BYTES_MAX),
+        uncommitted_bytes_max=stream.pick(UNCOMMITTED_BYTES_MAX),
+        reads_waiting_max=stream.pick(READS_WAITING_MAX),
+    )
+
+
+def draw_network(product: ProductOptions, stream: Stream, *, tight: bool) -> NetworkOdds:
+    # The slowest single message takes ten times its link's typical delay: half an election timeout at most.
+    slowest_ns = product.election_timeout_ns // (200 if tight else 20)
+    delay_ns_max = min(stream.pick((500 * US, 2 * MS, 5 * MS, 50 * MS)), slowest_ns)
+    return NetworkOdds(
+        delay_ns_min=delay_ns_max // 10,
+        delay_ns_max=delay_ns_max,
+        loss_ppm_max=min(stream.pick(ODDS_PPM), TIGHT_LOSS_PPM_MAX if tight else PPM),
+        duplicate_ppm_max=stream.pick(ODDS_PPM),
+        reorder_ppm_max=stream.pick(ODDS_PPM),
+        encoded=stream.chance(ENCODED_PPM),
+    )
+
+
+def draw_disk(product: ProductOptions, stream: Stream) -> DiskOdds:
+    slow_sync_ppm = stream.pick(SLOW_SYNCS_PPM)
+    # A new segment takes three, and a leader whose disk does nothing for an election timeout steps down.
+    sync_ns_max = min(stream.pick(SYNCS_NS_MAX), product.election_timeout_ns // 6)
+    if slow_sync_ppm:  # the slowest takes half an election timeout at most
+        sync_ns_max = min(sync_ns_max, product.election_timeout_ns // (2 * SLOW_SYNC_FACTOR_MAX))
+    return DiskOdds(
+        write_ns_max=stream.pick((20 * US, 100 * US, 1 * MS)), sync_ns_max=sync_ns_max, slow_sync_ppm=slow_sync_ppm
+    )
+
+
+def draw_traits(count: int, product: ProductOptions, stream: Stream) -> tuple[NodeTraits, ...]:
+    drift_ppm_max, wall_ns_max = stream.pick(DRIFTS_PPM), stream.pick(WALL_OFFSETS_NS)
+    # An election needs at least four turns.
+    turn_ns = min(stream.pick(TURNS_NS), product.election_timeout_ns // 10)
+    return tuple(
+        NodeTraits(
+            drift_ppm=stream.between(-drift_ppm_max, drift_ppm_max),
+            wall_offset_ns=stream.between(-wall_ns_max, wall_ns_max),
+            turn_ns=0 if stream.chance(PROMPT_PPM) else turn_ns,
+        )
+        for _ in range(count)
+    )
+
+
+def with_wrong_clocks(
+    traits: tuple[NodeTraits, ...], nodes: tuple[NodeId, ...], stream: Stream
+) -> tuple[NodeTraits, ...]:
+    """Return the traits, in some runs with a minority of wall clocks that are all wrong by the same amount."""
+    if not stream.chance(WRONG_CLOCKS_PPM):
+        return traits
+    wrong, offset_ns_max = draw_minority(nodes, stream), stream.pick(WRONG_CLOCKS_NS_MAX)
+    offset_ns = stream.between(-offset_ns_max, offset_ns_max)
+    return tuple(
+        attrs.evolve(its, wall_offset_ns=offset_ns) if node in wrong else its
+        for node, its in zip(nodes, traits, strict=True)
+    )
+
+
+def draw_minority(nodes: tuple[NodeId, ...], stream: Stream) -> tuple[NodeId, ...]:
+    """At least one node if there are three, and so few that the others are a majority."""
+    spare = (len(nodes) - 1) // 2
+    return tuple(sorted(stream.shuffled(nodes)[: stream.between(min(1, spare), spare)]))

@@ -1,0 +1,1 @@
+"""The judges of Raft and of its log: elections, commits, disks, and members."""

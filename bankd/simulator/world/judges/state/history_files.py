@@ -1,0 +1,105 @@
+"""D1, S3: history files have the same bytes on every node, and are durable when a node lists them.
+
+The judges keep one copy of each file. With it they read the transfers that a ledger no longer has in memory, without an operation on a node's
+disk, and without its id index: `in_doubt` must name each id that they have. What comes back is compared like everything else in a ledger (`states`, `statements`).
+"""
+
+import hashlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.filed import (
+    BalancesWanted,
+    FiledTransfer,
+    HistoryFile,
+    PageRead,
+    PageWanted,
+    RowKind,
+    RowsRead,
+    RowsWanted,
+    of_kind,
+)
+from bankd.core.ledger.queries import Answer, Query
+from bankd.simulator.world.disk import SimDisk
+from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
+from bankd.simulator.world.plans.plan import OlderCopy, Rot, Wipe
+from bankd.simulator.world.random import Stream
+from bankd.snapshot.history_reads import HistoryFiles as ReadFiles
+from bankd.snapshot.history_reads import read_history
+from bankd.snapshot.jobs import run_blocking
+from bankd.storage.history.format import CONTENT_ID_BYTES, file_name
+from bankd.storage.history.store import HistoryStore
+
+_DIRECTORY: Final = Path("/copies/hist")
+
+
+class HistoryFiles:
+    def __init__(self, cluster: ClusterRecord) -> None:
+        self._cluster = cluster
+        self._files: dict[tuple[RowKind, int], HistoryFile] = {}  # that any node has listed, by kind and number
+        self._disk = SimDisk(Stream(0, "copies of history files"))
+        self._disk.mkdir(_DIRECTORY)
+        self._kept: list[HistoryFile] = []  # of the files of transfers, from the first one on
+        self._store = HistoryStore(self._disk, _DIRECTORY)
+        self._rows: dict[str, dict[int, FiledTransfer]] = {}  # by id: the transfer, and those that reverse it
+        self._pages: dict[PageWanted, PageRead] = {}
+
+    def listed(self, node: NodeRecord, files: Sequence[HistoryFile]) -> None:
+        """A node relies on these files from now on."""
+        for file in files:
+            if file != (known := self._files.setdefault((file.kind, file.number), file)):
+                raise node.violation("S3", f"has {_named(file)} as {_shown(file)}, and others have {_shown(known)}")
+            if file not in node.history_files:
+                self._check_durable(node, file)
+        node.history_files = set(files)
+
+    def _check_durable(self, node: NodeRecord, file: HistoryFile) -> None:
+        content = node.read_history_file(file_name(file))
+        if content is None or _content_id(content) != file.content_id or len(content) != file.size_bytes:
+            if not self._cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
+                raise node.violation("D1", f"lists {_named(file)}, which is not on its disk as a whole")
+        elif file.kind is RowKind.TRANSFERS and file.number == len(self._kept):
+            self._keep(file, content)
+
+    def _keep(self, file: HistoryFile, content: bytes) -> None:
+        self._disk.create(_DIRECTORY / file_name(file)).pwrite(content, 0)
+        self._kept.append(file)
+        self._store = HistoryStore(self._disk, _DIRECTORY)
+        for block in self._store.reader(file).blocks():
+            for row in range(block.first_row, block.first_row + len(block)):
+                transfer = block.transfer(row)
+                for tx_id in filter(None, (transfer.record.tx_id, transfer.record.reverses)):
+                    self._rows.setdefault(tx_id, {})[row] = transfer
+
+    def can_read(self, ledger: Ledger) -> bool:
+        """Whether there is a copy of all files of this ledger. A bit may have flipped in each that the judges could have copied."""
+        return ledger.filed is None or len(of_kind(ledger.filed.files, RowKind.TRANSFERS)) <= len(self._kept)
+
+    def read(self, ledger: Ledger, query: Query) -> Answer:
+        """Answer a query as the node would, if `can_read`."""
+        while isinstance(answer := ledger.read(query), RowsWanted):
+            listed = [item for tx_id in answer.ids for item in self._rows.get(tx_id, {}).items()]
+            ledger.supply(RowsRead(answer, {row: one for row, one in listed if row < answer.filed.rows}, {}, {}))
+        if isinstance(answer, PageWanted):
+            page = self._pages.get(answer)
+            if page is None:  # most nodes have the same state at the end
+                read = run_blocking(read_history(ReadFiles(self._store, tuple(self._kept)), answer))
+                assert isinstance(read, PageRead), f"{read} is no page"
+                page = self._pages[answer] = read
+            return ledger.filed_page(answer, page)
+        assert not isinstance(answer, BalancesWanted), "no judge asks for past accounts"
+        return answer
+
+
+def _content_id(content: bytes) -> bytes:
+    return hashlib.blake2b(content, digest_size=CONTENT_ID_BYTES).digest()
+
+
+def _named(file: HistoryFile) -> str:
+    return f"history file {file.number}{' of requests' if file.kind is RowKind.REQUESTS else ''}"
+
+
+def _shown(file: HistoryFile) -> str:
+    return f"{file.content_id.hex()[:8]} of {file.size_bytes} bytes"

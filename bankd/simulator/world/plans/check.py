@@ -1,0 +1,117 @@
+"""Refuse a plan that cannot be carried out, or that would do something else than it says.
+
+A drawn plan is always valid, but people write texts. Without these checks a misspelt operation would never fail, a fault after the end would never
+begin, and a setting that the product refuses would look like its bug.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from bankd.simulator.history.records import Open
+from bankd.simulator.world.plans.plan import DISK_OPERATIONS, FailingDisk, LinkFault, Move, OlderCopy, Plan
+from bankd.simulator.world.plans.text import PlanInvalid, word_of
+from bankd.simulator.world.random import PPM
+from bankd.types import BALANCE_MAX, BALANCE_MIN
+
+NODES_MAX: Final = 9
+CLIENTS_MAX: Final = 1_000
+NAME_CHARACTERS_MAX: Final = 64
+DAY_NS: Final = 86_400 * 10**9
+YEAR_NS: Final = 365 * DAY_NS
+COUNT_MAX: Final = 2**62
+LIMITS: Final[Mapping[str, tuple[int, int]]] = {
+    "heartbeat_ns": (1_000_000, DAY_NS),
+    "segment_bytes": (4 << 10, 1 << 30),
+    "drift_ppm": (-PPM // 2, PPM // 2),
+    "wall_offset_ns": (-20 * YEAR_NS, 20 * YEAR_NS),
+    "by_ns": (-YEAR_NS, YEAR_NS),
+    "operations": (0, COUNT_MAX),  # of a disk, before a crash; 0: it does not wait for one
+}
+
+
+def checked(plan: Plan) -> Plan:
+    """Return the plan, or raise PlanInvalid with the first rule that it breaks."""
+    for broken in _broken_rules(plan):
+        raise PlanInvalid(broken)
+    return plan
+
+
+def _broken_rules(plan: Plan) -> Iterator[str]:
+    yield from _nodes(plan)
+    if not 0 <= plan.clients <= CLIENTS_MAX:
+        yield f"clients: 0 to {CLIENTS_MAX}, not {plan.clients}"
+    if not 0 < plan.safety_ns <= DAY_NS:
+        yield "safety: longer than 0s, and a day at most"
+    for kind in ("product", "limits", "network", "disk"):
+        yield from _numbers(kind, getattr(plan, kind))
+    for node, traits in zip(plan.nodes, plan.traits, strict=False):
+        yield from _numbers(f"traits {node}", traits)
+    if plan.product.election_timeout_ns <= 2 * plan.product.heartbeat_ns:
+        yield "product: an election_timeout of more than two heartbeats"
+    if plan.network.delay_ns_min > plan.network.delay_ns_max:
+        yield "network: delay_min is more than delay_max"
+    yield from _faults(plan)
+    yield from _operations(plan)
+
+
+def _numbers(name: str, settings: attrs.AttrsInstance) -> Iterator[str]:
+    """The limits of a number follow from the unit in its name, if it has none of its own."""
+    for field in attrs.fields(type(settings)):
+        value = getattr(settings, field.name)
+        if not isinstance(value, int) or isinstance(value, bool):
+            continue
+        units = field.name.split("_")
+        usual = (0, DAY_NS) if "ns" in units else (0, PPM) if "ppm" in units else (1, COUNT_MAX)
+        low, high = LIMITS.get(field.name, usual)
+        if not low <= value <= high:
+            yield f"{name}: {field.name} of {low} to {high}, not {value}"
+
+
+def _nodes(plan: Plan) -> Iterator[str]:
+    if not 1 <= len(plan.nodes) <= NODES_MAX or len(set(plan.nodes)) < len(plan.nodes):
+        yield f"nodes: 1 to {NODES_MAX} different ones, not {len(plan.nodes)}"
+    for node in plan.nodes:
+        if len(node) > NAME_CHARACTERS_MAX or not node.isprintable():
+            yield f"nodes: a printable name of {NAME_CHARACTERS_MAX} characters at most, not {node[:NAME_CHARACTERS_MAX]!a}"
+    if not plan.founders:
+        yield "joining: not all nodes, because there must be a cluster to join"
+    elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):  # a majority must run at the end (V1)
+        down, members = len(plan.stays_down - plan.joining), len(plan.founders)
+        yield f"stays-down: less than half of the {members} first members, not {down}"
+
+
+def _faults(plan: Plan) -> Iterator[str]:
+    for fault in plan.faults:
+        name = f"{word_of(type(fault))} at {fault.at_ns / 10**9:g}s"
+        if not 0 <= fault.at_ns < plan.safety_ns:
+            yield f"{name}: it never begins, the faults end at {plan.safety_ns / 10**9:g}s"
+        yield from _numbers(name, fault)
+        match fault:
+            case LinkFault(links=links) if any(sender == receiver for sender, receiver in links):
+                yield f"{name}: a link from a node to itself"
+            case FailingDisk(operation=operation) if operation not in DISK_OPERATIONS:
+                yield f"{name}: there is no operation {operation!r} (one of {', '.join(DISK_OPERATIONS)})"
+            case OlderCopy(taken_ns=taken_ns) if taken_ns > fault.at_ns:
+                yield f"{name}: the copy is taken before it is put back"
+            case _:
+                pass
+
+
+def _operations(plan: Plan) -> Iterator[str]:
+    for operation in plan.operations:
+        name = f"client {operation.client} at {operation.at_ns / 10**9:g}s"
+        if not 0 <= operation.client < plan.clients:
+            yield f"{name}: there are {plan.clients}, counted from 0"
+        if not 0 <= operation.at_ns < plan.safety_ns:
+            yield f"{name}: it never calls, the calls end at {plan.safety_ns / 10**9:g}s"
+        match operation.request:
+            case Move(tx_ids=()):
+                yield f"{name}: a move of no rows"
+            case Move(amounts=amounts) if not all(BALANCE_MIN <= amount <= BALANCE_MAX for amount in amounts):
+                yield f"{name}: an amount that is no 64-bit number"
+            case Open(balance=balance) if not BALANCE_MIN <= balance <= BALANCE_MAX:
+                yield f"{name}: a balance that is no 64-bit number"
+            case _:
+                pass

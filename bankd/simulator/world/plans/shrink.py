@@ -1,0 +1,211 @@
+"""Find a small plan that still breaks what a large one broke.
+
+Each pass proposes simpler plans. The best plan so far is replaced whenever the same invariant breaks in one of them. Delta debugging
+thins out what a plan lists (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002); the passes that remove
+most come first. They repeat until none of them finds anything.
+
+Nodes, clients and faults keep their names and numbers when others are removed, because their random streams are named after them. So a
+simpler plan is otherwise the same run. No number grows, so the product still promises to survive the plan.
+"""
+
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from functools import partial
+from typing import Any, Final, Generic, TypeVar
+
+import attrs
+
+from bankd.simulator.world.plans.plan import Link, Move, Plan, ProductOptions
+from bankd.types import NodeId
+
+T = TypeVar("T")
+P = TypeVar("P", bound=Hashable)  # a plan of either kind of cluster
+
+SHORTEST_NS: Final = 1_000_000  # a fault that is no longer than this is not shortened
+TENTH_NS: Final = 10**8  # a run ends at a multiple of this
+
+
+class Shrinking(Generic[P]):
+    """`best` is the smallest plan so far, also if `breaks` ends the search with an exception."""
+
+    def __init__(self, plan: P, breaks: Callable[[P], bool]) -> None:
+        """`breaks` runs a plan, and returns whether the same invariant breaks. It gets no plan twice."""
+        self.best: Any = plan
+        self._breaks = breaks
+        self._tried = {plan}
+
+    def run(self) -> None:
+        """Search until no step of any pass makes the plan smaller."""
+        before = None
+        while self.best != before:
+            before = self.best
+            for simplify in PASSES:
+                simplify(self)
+
+    def keeps(self, candidate: P) -> bool:
+        """Whether the invariant breaks in this plan, too. Then it is the best one."""
+        if candidate in self._tried:
+            return False
+        self._tried.add(candidate)
+        if not self._breaks(candidate):
+            return False
+        self.best = candidate
+        return True
+
+    def keeps_any(self, variants: Callable[[Any], Iterator[Any]]) -> None:
+        """Continue with the first variant of the best plan in which the invariant breaks, until there is none."""
+        while any(self.keeps(variant) for variant in variants(self.best)):
+            pass
+
+
+def thinned(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
+    """Try to remove all items, then halves, quarters, down to single ones. `keeps` gets the items that would be left."""
+    size = len(items)
+    while size:
+        start = 0
+        while start < len(items):
+            rest = [*items[:start], *items[start + size :]]
+            if keeps(rest):
+                items = rest
+            else:
+                start += size
+        size = min(size, len(items) + 1) // 2
+
+
+# Passes
+
+
+def end_sooner(search: Shrinking[P]) -> None:
+    """End the phase of faults earlier. What would come later is removed."""
+    search.keeps_any(lambda plan: (cut_off(plan, plan.safety_ns * eighths // 8) for eighths in (0, 4, 6, 7)))
+
+
+def cut_off(plan: Any, at_ns: int) -> Any:
+    at_ns = max(at_ns - at_ns % TENTH_NS, TENTH_NS)
+    lists = [name for name in ("faults", "operations") if hasattr(plan, name)]
+    left = {name: tuple(item for item in getattr(plan, name) if item.at_ns < at_ns) for name in lists}
+    return attrs.evolve(plan, safety_ns=min(at_ns, plan.safety_ns), **left)
+
+
+def fewer_items(name: str, search: Shrinking[P]) -> None:
+    """Remove what the plan lists under this name, if its class has that."""
+    items = getattr(search.best, name, ())
+    make: Callable[..., object] = type(items)
+    thinned(sorted(items) if isinstance(items, frozenset) else items,
+            lambda rest: search.keeps(attrs.evolve(search.best, **{name: make(rest)})))  # fmt: skip
+
+
+def fewer_nodes(search: Shrinking[P]) -> None:
+    """Remove nodes, the last ones first. A gossip cluster keeps its seeds, and a cluster one of its first members."""
+    nodes = search.best.nodes
+    seeds = nodes[: getattr(search.best, "seeds", 0)]
+    others = [node for node in reversed(nodes) if node not in seeds]
+    thinned(others, lambda rest: search.keeps(among(search.best, frozenset((*seeds, *rest)))))
+
+
+def among(plan: Any, kept: frozenset[NodeId]) -> Any:
+    """The plan without all other nodes; the plan itself if there would be no cluster."""
+    changed = {
+        "nodes": tuple(node for node in plan.nodes if node in kept),
+        "faults": tuple(left for fault in plan.faults for left in fault_among(fault, kept)),
+        "stays_down": plan.stays_down & kept,
+    }
+    if isinstance(plan, Plan):
+        if not kept.intersection(plan.founders):
+            return plan
+        traits = zip(plan.nodes, plan.traits, strict=False)
+        changed["traits"] = tuple(node_traits for node, node_traits in traits if node in kept)
+        changed |= {"joining": plan.joining & kept, "upgraded": plan.upgraded & kept}
+        callers = [operation.client for operation in plan.operations]
+        changed["clients"] = min(plan.clients, max(callers, default=0) + 1)
+    return attrs.evolve(plan, **changed)
+
+
+def fault_among(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
+    """The fault if it concerns these nodes only, or the part of it that does."""
+    for field in attrs.fields(type(fault)):
+        value = getattr(fault, field.name)
+        if field.type is NodeId and value not in kept:
+            return
+        if field.type in (tuple[NodeId, ...], tuple[Link, ...]):
+            left = tuple(item for item in value if kept.issuperset([item] if isinstance(item, str) else item))
+            if value and not left:
+                return
+            fault = attrs.evolve(fault, **{field.name: left})
+    yield fault
+
+
+def default_settings(search: Shrinking[P]) -> None:
+    search.keeps_any(with_defaults)
+
+
+def with_defaults(plan: Any) -> Iterator[Any]:
+    """Settings with their defaults: all together, then one by one.
+
+    The limits for delays and syncs follow from the election timeout, so that changes only together with them.
+    """
+    calm = {name: calmed(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
+    calm |= {"traits": ()} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
+    yield attrs.evolve(plan, **calm, **({"product": ProductOptions()} if isinstance(plan, Plan) else {}))
+    yield from (attrs.evolve(plan, **{name: value}) for name, value in calm.items())
+
+
+def calmed(settings: Any) -> Any:
+    """Every number at its default, unless the default is further from 0."""
+    make = type(settings)
+    defaults = attrs.asdict(make())
+    return make(**{name: min(number, defaults[name], key=abs) for name, number in attrs.asdict(settings).items()})
+
+
+def simpler_items(name: str, search: Shrinking[P]) -> None:
+    def variants(place: int, plan: Any) -> Iterator[Any]:
+        items = getattr(plan, name)
+        return (
+            attrs.evolve(plan, **{name: (*items[:place], one, *items[place + 1 :])}) for one in simpler(items[place])
+        )
+
+    for place in range(len(getattr(search.best, name, ()))):
+        search.keeps_any(partial(variants, place))
+
+
+def simpler(item: Any) -> Iterator[Any]:
+    """A fault or a call with fewer links or rows, less time, or one option less."""
+    left: list[Any]
+    for field in attrs.fields(type(item)):
+        match field.name, getattr(item, field.name):
+            case _, Move() as move:
+                left = [rows_of(move, rows) for rows in parts(range(len(move.tx_ids)))]
+            case _, tuple() as values:
+                left = list(parts(values))
+            case "for_ns", int() as ns if ns > SHORTEST_NS:
+                left = [max(ns // 2, SHORTEST_NS)]
+            case _, True:
+                left = [False]
+            case _:
+                left = []
+        yield from (attrs.evolve(item, **{field.name: value}) for value in left)
+
+
+def rows_of(move: Move, rows: Sequence[int]) -> Move:
+    columns = attrs.astuple(move, recurse=False)
+    return Move(*(tuple(column[row] for row in rows) if column else () for column in columns))
+
+
+def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+    """Each half of the items, then all items but one; never none."""
+    half = len(items) // 2
+    if half:
+        yield from (tuple(items[:half]), tuple(items[half:]))
+        yield from ((*items[:place], *items[place + 1 :]) for place in range(len(items)))
+
+
+PASSES: Final[Sequence[Callable[[Shrinking[Any]], None]]] = (
+    end_sooner,
+    partial(fewer_items, "faults"),
+    partial(fewer_items, "operations"),
+    fewer_nodes,
+    partial(fewer_items, "stays_down"),
+    partial(fewer_items, "upgraded"),
+    default_settings,
+    partial(simpler_items, "faults"),
+    partial(simpler_items, "operations"),
+)

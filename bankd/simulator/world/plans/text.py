@@ -1,0 +1,316 @@
+"""A plan as text, and back: one line for each thing that a person may want to read, remove or change.
+
+    # what the run once showed
+    seed 42
+    nodes n1 n2 n3
+    clients 2
+    safety 40s
+    network delay_min=100us delay_max=5ms loss_max=0ppm duplicate_max=0ppm reorder_max=0ppm
+    traits n1 drift=20ppm wall_offset=-3s turn=1ms
+    at 0.3s client 2 move tx-17 a1 a2 500
+    at 1.25s for 3s partition n1>n2 n2>n1
+    at 2.1s for 1.5s crash n3 power operations=3
+    stays-down n3
+
+`#` begins a comment. Faults and calls are written in the order of their times; lines of one kind keep the order of the
+plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the same
+run when a default changes. What a text leaves out has its default.
+
+The word of a fault and its fields follow from its class (`plan_words`), so a new fault needs nothing here. Plans of gossip
+clusters are written in the same way (`gossip/plan.py`).
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from heapq import merge
+from types import UnionType
+from typing import Any, ClassVar, Final, Generic, TypeVar, get_args
+
+import attrs
+
+from bankd.errors import Exit, NodeError
+from bankd.simulator.history.records import Balance, Open, OutcomeOf
+from bankd.simulator.world.plans import plan as plans
+from bankd.simulator.world.plans import words
+from bankd.simulator.world.plans.plan import READ_MODES, Link, NodeTraits, Operation, Plan, Request
+from bankd.simulator.world.plans.words import WordInvalid, one_of
+from bankd.types import AccountId, NodeId, ReadMode, TxId
+
+P = TypeVar("P", bound=attrs.AttrsInstance)
+
+
+class PlanInvalid(NodeError):
+    """A text is not a plan. The message names the line, and what is wrong with it."""
+
+    reason: ClassVar[str] = "PLAN_INVALID"
+    exit_code: ClassVar[Exit] = Exit.USAGE
+
+
+# Saved plans and the output of `bankd sim --json` use these words for classes that have other names now.
+RELEASED_WORDS: Final = {"leadership-transfer": "hand-over", "role-change": "change", "broken-links": "broken"}
+CALLS: Final = {
+    "open": "ACCOUNT BALANCE [REQUEST-ID]",
+    "move": "TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID], and so on for each row",
+    "balance": "ACCOUNT KIND",
+    "outcome": "TX-ID KIND",
+}
+ROW_WORDS: Final = 4  # of a transfer without texts
+TEXTS: Final = ("memo", "reference", "reverses")
+
+
+def word_of(fault: type[object]) -> str:
+    """`SlowDisk` is `slow-disk`."""
+    word = re.sub(r"(?<!^)(?=[A-Z])", "-", fault.__name__).lower()
+    return RELEASED_WORDS.get(word, word)
+
+
+def fault_text(fault: attrs.AttrsInstance) -> str:
+    """All but the time at which it begins."""
+    for_ns = getattr(fault, "for_ns", None)
+    lasting = [] if for_ns is None else ["for", words.time(for_ns)]
+    return " ".join([*lasting, word_of(type(fault)), *words.fields_of(fault, defaults=False)])
+
+
+class PlanFormat(Generic[P]):
+    """The text of plans of one class. `lines`: the first word of each line, and the field that it has."""
+
+    def __init__(self, plan: type[P], faults: UnionType, lines: Mapping[str, str]) -> None:
+        self.plan = plan
+        self.faults: Mapping[str, type[Any]] = {word_of(fault): fault for fault in get_args(faults)}
+        self.lines = {**lines, "stays-down": "stays_down"}
+        self.fields = attrs.fields_dict(plan)
+
+    def dumps(self, plan: P) -> str:
+        """The text of a plan, ending in a newline."""
+        *first, last = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
+        return "\n".join(filter(None, [*first, *_traits(plan), *_timed(plan), last])) + "\n"
+
+    def _line(self, word: str, value: object) -> str:
+        match value:
+            case int():
+                return f"{word} {words.number(self.lines[word], value)}"
+            case tuple() | frozenset():
+                names = value if isinstance(value, tuple) else sorted(value)
+                return " ".join([word, *map(words.name, names)]) if names else ""
+            case _:
+                return " ".join([word, *words.fields_of(value)])  # type: ignore[arg-type]
+
+    def loads(self, text: str) -> P:
+        """The plan of a text.
+
+        Raises:
+          PlanInvalid: a line cannot be read, or a line that every plan has is missing.
+        """
+        reader = Reader(self)
+        for number, line in enumerate(text.split("\n"), start=1):
+            try:
+                reader.take(line.partition("#")[0].split())
+            except WordInvalid as invalid:
+                raise PlanInvalid(f"line {number}: {invalid}") from None
+        return reader.plan()
+
+
+def _traits(plan: attrs.AttrsInstance) -> Iterator[str]:
+    traits = getattr(plan, "traits", ())
+    nodes = plan.nodes if traits else ()  # type: ignore[attr-defined]
+    for node, its in zip(nodes, traits, strict=True):
+        yield " ".join(["traits", words.name(node), *words.fields_of(its)])
+
+
+def _timed(plan: Any) -> Iterator[str]:
+    faults = ((fault.at_ns, fault_text(fault)) for fault in plan.faults)
+    operations = (
+        (operation.at_ns, " ".join(["client", str(operation.client), *request_words(operation.request)]))
+        for operation in getattr(plan, "operations", ())
+    )
+    timed = merge(faults, operations, key=lambda item: item[0])
+    return (f"at {words.seconds(at_ns)} {text}" for at_ns, text in timed)
+
+
+class Reader(Generic[P]):
+    """What the lines so far have said."""
+
+    def __init__(self, format_: PlanFormat[P]) -> None:
+        self._format = format_
+        self._fields: dict[str, object] = {}  # of lines that stand once
+        self._traits: dict[NodeId, NodeTraits] = {}
+        self._faults: list[object] = []
+        self._operations: list[Operation] = []
+
+    def take(self, line: Sequence[str]) -> None:
+        match line:
+            case []:
+                pass
+            case ["at", at, "client", client, kind, *rest] if "operations" in self._format.fields:
+                request = read_request(kind, rest)
+                self._operations.append(Operation(words.read_time(at), words.read_count(client), request))
+            case ["at", at, "for", length, kind, *rest]:
+                self._take_fault(kind, rest, at_ns=words.read_time(at), for_ns=words.read_time(length))
+            case ["at", at, kind, *rest]:
+                self._take_fault(kind, rest, at_ns=words.read_time(at))
+            case ["traits", node, *rest] if "traits" in self._format.fields:
+                self._take_traits(self._known(words.read_name(node)), rest)
+            case [kind, *rest]:
+                self._take_field(kind, rest)
+
+    def _take_traits(self, node: NodeId, rest: Sequence[str]) -> None:
+        if node in self._traits:
+            raise WordInvalid(f"the traits of {node} were given above")
+        make: Callable[..., NodeTraits] = NodeTraits
+        self._traits[node] = make(**words.read_fields(NodeTraits, "traits", rest))
+
+    def _take_field(self, kind: str, rest: Sequence[str]) -> None:
+        field = self._format.lines.get(kind)
+        if field is None:
+            raise WordInvalid(f"no line begins with {kind!r}")
+        if field in self._fields:
+            raise WordInvalid(f"{kind} was given above")
+        type_: Any = self._format.fields[field].type
+        if type_ is int:
+            if len(rest) != 1:
+                raise WordInvalid(f"{kind} takes one word, not {len(rest)}")
+            self._fields[field] = words.read_number(field, rest[0])
+        elif attrs.has(type_):
+            self._fields[field] = type_(**words.read_fields(type_, kind, rest))
+        else:
+            names = [NodeId(words.read_name(word)) for word in rest]
+            self._fields[field] = tuple(names) if field == "nodes" else frozenset(map(self._known, names))
+
+    def _take_fault(self, kind: str, rest: Sequence[str], **timing: int) -> None:
+        if kind not in self._format.faults:
+            raise WordInvalid(f"there is no fault {kind!r}{one_of(self._format.faults)}")
+        fault = self._format.faults[kind]
+        fields = attrs.fields_dict(fault)
+        if ("for_ns" in fields) != ("for_ns" in timing):
+            raise WordInvalid(f"{kind} {'needs' if 'for_ns' in fields else 'has no'} `for`, how long it lasts")
+        given = {**timing, **words.read_fields(fault, kind, rest)}
+        for name, value in given.items():
+            self._require_known(fields[name].type, value)
+        missing = [name for name, field in fields.items() if field.default is attrs.NOTHING and name not in given]
+        if missing:
+            raise WordInvalid(f"{kind} needs {' and '.join(map(words.key_of, missing))}")
+        self._faults.append(fault(**given))
+
+    def _require_known(self, type_: object, value: Any) -> None:
+        if type_ is NodeId:
+            self._known(value)
+        elif type_ in (tuple[Link, ...], tuple[NodeId, ...]):
+            for item in value:
+                for node in [item] if isinstance(item, str) else item:
+                    self._known(node)
+
+    def _known(self, node: str) -> NodeId:
+        nodes: Any = self._fields.get("nodes", ())
+        if node not in nodes:
+            raise WordInvalid(f"{node} is not one of the nodes ({' '.join(nodes) or 'which must come first'})")
+        return NodeId(node)
+
+    def plan(self) -> P:
+        fields, given = self._format.fields, self._fields
+        needed = {field: word for word, field in self._format.lines.items() if fields[field].default is attrs.NOTHING}
+        missing = [word for field, word in needed.items() if field not in given]
+        if missing:
+            raise PlanInvalid(f"the text ends without {' and '.join(missing)}")
+        if self._traits:
+            nodes: Any = given["nodes"]
+            given["traits"] = tuple(self._traits.get(node, NodeTraits()) for node in nodes)
+        if self._operations:
+            given["operations"] = tuple(self._operations)
+        make: Callable[..., P] = self._format.plan
+        return make(**given, faults=tuple(self._faults))
+
+
+# Calls of clients
+
+
+def request_words(request: Request) -> list[str]:
+    match request:
+        case Open(account, balance, request_id):
+            named = [words.name(request_id)] if request_id is not None else []
+            return ["open", words.name(account), str(balance), *named]
+        case plans.Move():
+            texts = [
+                column or ("",) * len(request.tx_ids)
+                for column in (request.memos, request.references, request.reverses)
+            ]
+            rows = zip(request.tx_ids, request.sources, request.targets, request.amounts, *texts, strict=True)
+            return ["move", *(word for row in rows for word in _row_words(*row))]
+        case Balance(account, mode):
+            return ["balance", words.name(account), _mode_word(mode)]
+        case OutcomeOf(tx_id, mode):
+            return ["outcome", words.name(tx_id), _mode_word(mode)]
+
+
+def _row_words(tx_id: TxId, source: AccountId, target: AccountId, amount: int, *texts: str) -> list[str]:
+    given = [f"{name}={words.name(text)}" for name, text in zip(TEXTS, texts, strict=True) if text]
+    return [*map(words.name, (tx_id, source, target)), str(amount), *given]
+
+
+def read_request(kind: str, rest: Sequence[str]) -> Request:
+    match kind, rest:
+        case "open", [account, balance, *named] if len(named) <= 1:
+            request_id = TxId(words.read_name(named[0])) if named else None
+            return Open(AccountId(words.read_name(account)), words.read_count(balance), request_id)
+        case "move", _ if (rows := _rows(rest)) is not None:
+            given = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
+            return plans.Move(
+                tuple(TxId(words.read_name(row[0])) for row in rows),
+                tuple(AccountId(words.read_name(row[1])) for row in rows),
+                tuple(AccountId(words.read_name(row[2])) for row in rows),
+                tuple(words.read_count(row[3]) for row in rows),
+                *(tuple(words.read_name(texts.get(name, "")) for texts in given) for name in TEXTS),
+            )
+        case "balance", [account, mode]:
+            return Balance(AccountId(words.read_name(account)), _read_mode(mode))
+        case "outcome", [tx_id, mode]:
+            return OutcomeOf(TxId(words.read_name(tx_id)), _read_mode(mode))
+    if kind not in CALLS:
+        raise WordInvalid(f"a client makes no call {kind!r}{one_of(CALLS)}")
+    raise WordInvalid(f"the words of the call are: {kind} {CALLS[kind]}")
+
+
+def _rows(rest: Sequence[str]) -> list[list[str]] | None:
+    """The words of each transfer. None: some are missing."""
+    rows: list[list[str]] = []
+    for word in rest:
+        if rows and (len(rows[-1]) < ROW_WORDS or _is_next_text(word, rows[-1])):
+            rows[-1].append(word)
+        else:
+            rows.append([word])
+    return None if rows and len(rows[-1]) < ROW_WORDS else rows
+
+
+def _is_next_text(word: str, row: Sequence[str]) -> bool:
+    """Whether a word gives a text that this row does not have yet."""
+    name, is_given, _ = word.partition("=")
+    return bool(is_given) and name in TEXTS and not any(one.startswith(f"{name}=") for one in row[ROW_WORDS:])
+
+
+def _mode_word(mode: ReadMode) -> str:
+    return next(word for word, known in READ_MODES.items() if known == mode)
+
+
+def _read_mode(word: str) -> ReadMode:
+    if word not in READ_MODES:
+        raise WordInvalid(f"{word!r} is not a kind of read{one_of(READ_MODES)}")
+    return READ_MODES[word]
+
+
+FORMAT: Final = PlanFormat(
+    Plan,
+    plans.Fault,
+    {
+        "seed": "seed",
+        "nodes": "nodes",
+        "joining": "joining",
+        "upgraded": "upgraded",
+        "clients": "clients",
+        "safety": "safety_ns",
+        "product": "product",
+        "limits": "limits",
+        "network": "network",
+        "disk": "disk",
+    },
+)
+dumps = FORMAT.dumps
+loads = FORMAT.loads

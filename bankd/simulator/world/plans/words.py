@@ -1,0 +1,170 @@
+"""The words of a plan's text: how each value is written, and read back exactly.
+
+The fields of a class follow from their names and types, so a new field needs nothing here. Ids and links stand alone, in
+the order of the class. Then come switches that are on, by their names, and numbers as `key=value`, in the unit that the
+field's name contains.
+
+A word contains no blank and no `#`. An id may contain any character: one that a word cannot contain is written as
+`\\{hex}`, its code point, and an empty id as `\\{}`. A time is a decimal number with a unit, exact to the nanosecond.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from bankd.simulator.world.plans.plan import Link
+from bankd.types import NodeId
+
+Value = int | str | tuple[Link, ...] | tuple[NodeId, ...]
+TIMING: Final = ("at_ns", "for_ns")  # `plan_text` writes these in front of the fault
+
+TIME_UNITS: Final = (("s", 10**9), ("ms", 10**6), ("us", 10**3), ("ns", 1))
+TIME: Final = re.compile(r"(-?)([0-9]{1,30})(?:\.([0-9]{1,30}))?(ns|us|ms|s)")
+COUNT: Final = re.compile(r"-?[0-9]{1,60}")
+UNSAFE: Final = re.compile(r"[^!-~]|[#\\>=]")
+ESCAPED: Final = re.compile(r"\\\{([0-9a-f]{0,6})\}")
+CODE_POINT_MAX: Final = 0x10FFFF
+
+
+class WordInvalid(ValueError):
+    """A word cannot be read; the message says why. `plan_text` catches it, and adds the line."""
+
+
+def one_of(known: Collection[str]) -> str:
+    return f" (one of {', '.join(known)})" if known else ""
+
+
+# Single values
+
+
+def seconds(ns: int) -> str:
+    """The time in seconds, so that lines are easy to compare."""
+    return _in_unit(ns, *TIME_UNITS[0])
+
+
+def time(ns: int) -> str:
+    """The time in the largest unit that fits into it."""
+    return _in_unit(ns, *next((unit for unit in TIME_UNITS if abs(ns) >= unit[1]), TIME_UNITS[0]))
+
+
+def _in_unit(ns: int, name: str, size: int) -> str:
+    whole, rest = divmod(abs(ns), size)
+    digits = str(size + rest)[1:].rstrip("0") if rest else ""
+    return f"{'-' if ns < 0 else ''}{whole}{'.' if digits else ''}{digits}{name}"
+
+
+def read_time(word: str) -> int:
+    parts = TIME.fullmatch(word)
+    if parts is None:
+        raise WordInvalid(f"{word!r} is not a time such as 1.25s, 300ms, 100us or 7ns")
+    sign, whole, decimals, unit = parts[1], parts[2], parts[3] or "", parts[4]
+    smallest: int = 10 ** len(decimals)
+    ns, finer = divmod(int(whole + decimals) * dict(TIME_UNITS)[unit], smallest)
+    if finer:
+        raise WordInvalid(f"{word!r} is finer than a nanosecond")
+    return -ns if sign else ns
+
+
+def read_count(word: str) -> int:
+    if COUNT.fullmatch(word) is None:
+        raise WordInvalid(f"{word!r} is not a whole number")
+    return int(word)
+
+
+def number(field: str, value: int) -> str:
+    """A number in the unit that the name of its field contains."""
+    if "ns" in field.split("_"):
+        return time(value)
+    return f"{value}ppm" if "ppm" in field.split("_") else str(value)
+
+
+def read_number(field: str, word: str) -> int:
+    if "ns" in field.split("_"):
+        return read_time(word)
+    if "ppm" not in field.split("_"):
+        return read_count(word)
+    if not word.endswith("ppm"):
+        raise WordInvalid(f"{word!r} is not parts per million such as 2500ppm")
+    return read_count(word.removesuffix("ppm"))
+
+
+def name(text: str) -> str:
+    """An id as one word."""
+    return UNSAFE.sub(lambda character: f"\\{{{ord(character[0]):x}}}", text) or "\\{}"
+
+
+def read_name(word: str) -> str:
+    if "\\" in ESCAPED.sub("", word) or any(int(code or "0", 16) > CODE_POINT_MAX for code in ESCAPED.findall(word)):
+        raise WordInvalid(f"{word!r} contains a backslash that does not begin \\{{hex}}")
+    return ESCAPED.sub(lambda code: chr(int(code[1], 16)) if code[1] else "", word)
+
+
+def read_link(word: str) -> Link:
+    sender, arrow, receiver = word.partition(">")
+    if not (sender and arrow and receiver) or ">" in receiver:
+        raise WordInvalid(f"{word!r} is not a link such as n1>n2")
+    return NodeId(read_name(sender)), NodeId(read_name(receiver))
+
+
+# The fields of a class
+
+
+def fields_of(value: attrs.AttrsInstance, *, defaults: bool = True) -> Iterator[str]:
+    """The words of all fields; without `defaults`, of those that differ from their default."""
+    for field in attrs.fields(type(value)):
+        given = getattr(value, field.name)
+        if field.name not in TIMING and (defaults or given != field.default):
+            yield from _field_words(field.name, given)
+
+
+def _field_words(field: str, value: Value) -> Iterator[str]:
+    match value:
+        case bool():
+            yield from [field] if value else []
+        case int():
+            yield f"{key_of(field)}={number(field, value)}"
+        case str():
+            yield name(value)
+        case tuple():
+            yield from (name(item) if isinstance(item, str) else ">".join(map(name, item)) for item in value)
+
+
+def key_of(field: str) -> str:
+    """The name of a field without its unit, which stands at the value."""
+    return "_".join(part for part in field.split("_") if part not in ("ns", "ppm"))
+
+
+def read_fields(cls: type[attrs.AttrsInstance], kind: str, words: Sequence[str]) -> dict[str, Value]:
+    """The fields of a class by name. `kind` is the word for the class."""
+    types = {field: given.type for field, given in attrs.fields_dict(cls).items() if field not in TIMING}
+    numbers = [word for word in words if "=" in word]
+    alone = [word for word in words if "=" not in word]
+    return _read_alone(types, kind, alone) | _read_numbers(types, kind, numbers)
+
+
+def _read_alone(types: Mapping[str, type | None], kind: str, words: Sequence[str]) -> dict[str, Value]:
+    readers: dict[object, Callable[[str], object]] = {tuple[Link, ...]: read_link, tuple[NodeId, ...]: read_name}
+    for field, type_ in types.items():
+        if type_ in readers:
+            return {field: tuple(map(readers[type_], words))}  # type: ignore[dict-item]
+    ids = [field for field, type_ in types.items() if type_ not in (int, bool)]
+    given: dict[str, Value] = dict(zip(ids, map(read_name, words), strict=False))
+    switches = dict.fromkeys((field for field, type_ in types.items() if type_ is bool), False)
+    for word in words[len(ids) :]:
+        if switches.get(word) is not False:
+            raise WordInvalid(f"{kind} takes no {word!r}{one_of(switches)}")
+        switches[word] = True
+    return given | switches
+
+
+def _read_numbers(types: Mapping[str, type | None], kind: str, words: Sequence[str]) -> dict[str, Value]:
+    fields = {key_of(field): field for field, type_ in types.items() if type_ is int}
+    given: dict[str, Value] = {}
+    for word in words:
+        key, _, value = word.partition("=")
+        if key not in fields or fields[key] in given:
+            raise WordInvalid(f"{kind} takes no {'second ' if key in fields else ''}{key!r}{one_of(fields)}")
+        given[fields[key]] = read_number(fields[key], value)
+    return given
