@@ -11,13 +11,13 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 
-from bankctl.columns import TEXT, Column
 from bankctl.command_context import CommandContext
 from bankctl.command_table import COMPLETE, GRAMMAR
 from bankctl.errors import ENDINGS, failure_of_ending
-from bankctl.ignored_flags import ignored_flags
-from bankctl.output import Format, Host, Printer, Record
-from bankctl.parser import HelpRequest, Invocation, parse, wants_json
+from bankctl.parsing.ignored_flags import ignored_flags
+from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
+from bankctl.printing.columns import TEXT, Column
+from bankctl.printing.output import Format, Host, Printer, Record
 from bankctl.signals import EndSignals, die_of
 from bankd import __version__
 from bankd.commandline.output import discard_output, prepare_streams
@@ -112,7 +112,7 @@ def complete(typed: Sequence[str], printer: Printer) -> Exit:
 
 
 def show_help(asked: HelpRequest, printer: Printer) -> Exit:
-    from bankctl.help import help_text
+    from bankctl.parsing.help import help_text
 
     printer.raw(help_text(GRAMMAR, asked.subject))
     return Exit.OK

@@ -10,10 +10,10 @@ from typing import Final
 import attrs
 
 from bankctl.cluster_history import Change, History, Sample, suspicions
-from bankctl.columns import milliseconds, to_cells
 from bankctl.commands.cluster import NODES, node_row, short_id
-from bankctl.output import BOLD, RED, styled, visible
-from bankctl.table import GAP, aligned, filled, width
+from bankctl.printing.columns import milliseconds, to_cells
+from bankctl.printing.output import BOLD, RED, styled, visible
+from bankctl.printing.table import GAP, aligned, filled, width
 from bankd.client.results import rfc3339
 from bankd.cluster_view import ClusterView, log_time_warning, problem_of, unfinished_change, warning_of
 from bankd.units import format_money

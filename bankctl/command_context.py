@@ -13,8 +13,8 @@ import attrs
 from bankctl import contexts
 from bankctl.contexts import Target
 from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, usage
-from bankctl.output import Host, Printer, Record
-from bankctl.parser import TOKEN_VARIABLE, Options
+from bankctl.parsing.parser import TOKEN_VARIABLE, Options
+from bankctl.printing.output import Host, Printer, Record
 from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
 

@@ -8,8 +8,8 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
-from bankctl.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.money import parse_amount, parse_money
+from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.periods import parse_moment, parse_month, parse_zone
 from bankctl.values import (
     one_of,

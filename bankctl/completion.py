@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from bankctl.command_context import CommandContext
-from bankctl.command_types import Command, Flag, Grammar, Group
-from bankctl.parser import HELP
+from bankctl.parsing.command_types import Command, Flag, Grammar, Group
+from bankctl.parsing.parser import HELP
 from bankd.errors import Exit
 
 FILES: Final = ":files"

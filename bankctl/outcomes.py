@@ -7,10 +7,10 @@ log shows it: an account that was opened after the transfer did not exist then. 
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from bankctl.columns import Kind
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
+from bankctl.printing.columns import Kind
 from bankd.client import Transfer
 from bankd.errors import BankError
 from bankd.types import TransferStatus

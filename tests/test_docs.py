@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from bankctl.command_table import GRAMMAR
-from bankctl.help import reference_page
-from bankctl.parser import Invocation, parse
+from bankctl.parsing.help import reference_page
+from bankctl.parsing.parser import Invocation, parse
 from bankd.auth.roles import PAGES as PAGES_SERVED
 from bankd.cli import COMMANDS
 from bankd.commandline.parser import Parser

@@ -138,6 +138,7 @@ FOLDERS = {
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),
     "bankd.simulator.world.judges": ("judges", "consensus", "state"),
+    "bankctl": ("cli", "commands", "batch", "parsing", "printing"),
 }  # end of FOLDERS
 FILES_MAX = 22  # in a folder
 PURE = (

@@ -14,8 +14,8 @@ import pytest
 from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
 from bankctl.commands.cluster import health, status
-from bankctl.output import Host, Printer
-from bankctl.parser import parse
+from bankctl.parsing.parser import parse
+from bankctl.printing.output import Host, Printer
 from bankd import errors
 from bankd.config import Config
 from bankd.errors import Exit, NodeError

@@ -36,7 +36,7 @@ import attrs
 from bankctl.batch.layout import tidy
 from bankctl.batch.payment import TEXTS, Payment
 from bankctl.batch.reader import BatchInvalid, Fault
-from bankctl.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
+from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer, TransferRequest
 from bankd.types import TransferStatus
 

@@ -10,7 +10,7 @@ accounts of every file. What they sent is on record in that form, and must not t
 import attrs
 
 from bankctl.batch.layout import tidy
-from bankctl.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
+from bankctl.printing.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 
 

@@ -13,10 +13,10 @@ import attrs
 
 from bankctl.batch.payment import TEXTS
 from bankctl.batch.tally import IN_DOUBT, NOT_SENT, Tally, error_words
-from bankctl.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, to_cells
 from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
 from bankctl.outcomes import STATUS, WORDS, find_missing
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, to_cells
 from bankd.client import Transfer, TransferRequest
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus

@@ -12,12 +12,12 @@ import attrs
 from bankctl.batch.account_file import ACCOUNTS, NewAccount, read_accounts
 from bankctl.batch.reader import BatchInvalid, ignored_options
 from bankctl.batch.tally import CONTINUES_AFTER, IN_DOUBT, NOT_SENT, Tally, error_words
-from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.batch import complain, form_of, invalid, read_file
 from bankctl.errors import CommandFailed, OutOfTime, exit_code
 from bankctl.load_generator import for_each, run_tasks
-from bankctl.output import Listing
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Listing
 from bankd.client import Account, BankClient
 from bankd.errors import AccountExists, AccountNotFound, BankError, Exit, OutcomeUnknown, Unavailable
 from bankd.units import format_money

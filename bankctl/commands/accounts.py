@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from bankctl.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import usage
-from bankctl.output import Listing, Record
 from bankctl.periods import nanoseconds
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
+from bankctl.printing.output import Listing, Record
 from bankd.client import Account
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import BankError, Exit

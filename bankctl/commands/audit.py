@@ -13,10 +13,10 @@ from typing import Final
 
 import attrs
 
-from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import ask_nodes
-from bankctl.output import Listing, Record
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Listing, Record
 from bankd.client.drivers.sync_driver import in_threads
 from bankd.cluster_view import NodeView, why_not_counted, why_unreachable
 from bankd.errors import BankError, Exit, NotAllowed

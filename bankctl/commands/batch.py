@@ -18,7 +18,7 @@ from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
-from bankctl.output import Listing
+from bankctl.printing.output import Listing
 from bankd.client import TransferRequest
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Code, Exit, Unavailable

@@ -4,10 +4,10 @@ from math import inf
 from secrets import token_hex
 from typing import TYPE_CHECKING, Final
 
-from bankctl.columns import INT, NUMBER, TEXT, YES_NO, Column, Row
 from bankctl.command_context import CommandContext
 from bankctl.errors import Reached, usage
-from bankctl.output import Format, Listing, Printer, Record
+from bankctl.printing.columns import INT, NUMBER, TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Format, Listing, Printer, Record
 from bankd.errors import Exit
 from bankd.types import BATCH_TRANSFERS_MAX
 

@@ -5,10 +5,10 @@ from typing import Final
 
 import attrs
 
-from bankctl.columns import BYTES, INT, LABELS, MICROS, MILLIS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure
-from bankctl.output import Listing, Record
+from bankctl.printing.columns import BYTES, INT, LABELS, MICROS, MILLIS, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Listing, Record
 from bankctl.security_checks import security_checks
 from bankd.cluster_view import (
     Check,

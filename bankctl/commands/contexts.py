@@ -6,12 +6,12 @@ from typing import Final
 import attrs
 
 from bankctl import contexts
-from bankctl.columns import TEXT, YES_NO, Column, Row
 from bankctl.command_context import CommandContext, make_client
 from bankctl.contexts import DEFAULT, Contexts, Target
 from bankctl.errors import usage
-from bankctl.output import Listing, Record
-from bankctl.parser import TOKEN_VARIABLE
+from bankctl.parsing.parser import TOKEN_VARIABLE
+from bankctl.printing.columns import TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Listing, Record
 from bankd.errors import Exit
 
 COLUMNS: Final = (

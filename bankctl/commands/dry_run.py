@@ -13,12 +13,12 @@ import attrs
 
 from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, row_of
 from bankctl.batch.tally import SEVERITY
-from bankctl.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
 from bankctl.lookups import Lookups
 from bankctl.outcomes import outcome
-from bankctl.output import Listing, Record
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
+from bankctl.printing.output import Listing, Record
 from bankd.client import Transfer, TransferRequest
 from bankd.client.dry_run import DryRun
 from bankd.client.results import read_name, rfc3339

@@ -4,14 +4,14 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import Final
 
-from bankctl.columns import INT, TEXT, Column, Row
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
 from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export, without_suffix
-from bankctl.output import Record
 from bankctl.periods import period
+from bankctl.printing.columns import INT, TEXT, Column, Row
+from bankctl.printing.output import Record
 from bankd.client import Change, ChangesPage
 from bankd.errors import Exit
 from bankd.os_files import sync_file

@@ -6,12 +6,12 @@ from datetime import datetime, tzinfo
 from itertools import chain, islice
 from typing import Final, Unpack
 
-from bankctl.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column, Row, to_the_millisecond
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.outcomes import STATUS, WORDS
-from bankctl.output import Listing, Record
 from bankctl.periods import next_month, period
+from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column, Row, to_the_millisecond
+from bankctl.printing.output import Listing, Record
 from bankd.client import Account, Transfer, TransfersPage
 from bankd.client.bank_operations import Conditions
 from bankd.errors import Code, Exit

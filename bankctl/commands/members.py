@@ -9,11 +9,11 @@ from contextlib import nullcontext
 from time import monotonic, sleep
 from typing import Final
 
-from bankctl.columns import INT, TEXT, YES_NO, Column, Row
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.cluster import PAUSE_S, ask_nodes, node_named
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, Reached, usage
-from bankctl.output import Record, one_line
+from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Record, one_line
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.commandline.terminal import MembershipProgress, NotConfirmed, confirm
 from bankd.errors import Code, Exit

@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from bankctl.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.commands.cluster import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Reached, failure_of, usage
-from bankctl.output import Record, one_line
+from bankctl.printing.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
+from bankctl.printing.output import Record, one_line
 from bankd.client.results import read_name
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.errors import BankError, Code, Exit, FileUnusable, NotAllowed, Refusal

@@ -13,11 +13,11 @@ import attrs
 
 from bankctl.cluster_history import Change, History, Sample
 from bankctl.cluster_picture import ASCII_BARS, BARS, picture
-from bankctl.columns import INT, MICROS, NUMBER, TEXT, TIME, Column, Row
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import CLUSTER, NODES, ask_nodes, node_row, summary
-from bankctl.output import Format, Listing, Printer, Record
-from bankctl.screen import Screen
+from bankctl.printing.columns import INT, MICROS, NUMBER, TEXT, TIME, Column, Row
+from bankctl.printing.output import Format, Listing, Printer, Record
+from bankctl.printing.screen import Screen
 from bankd.commandline.terminal import end_signals_interrupt, ignore_end_signals
 from bankd.errors import BankError, Exit, NotAllowed
 

@@ -5,11 +5,11 @@ from typing import Final
 
 import attrs
 
-from bankctl.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.outcomes import STATUS, find_missing, outcome
-from bankctl.output import Record
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
+from bankctl.printing.output import Record
 from bankd.client import Transfer
 from bankd.errors import BankError, Code, Exit, TransferRefused
 from bankd.types import ReadMode, TransferStatus

@@ -6,11 +6,11 @@ from typing import Final
 
 import attrs
 
-from bankctl.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, to_the_millisecond
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.history import row_of
 from bankctl.outcomes import STATUS, outcome
-from bankctl.output import Format, Listing
+from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, to_the_millisecond
+from bankctl.printing.output import Format, Listing
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
 from bankd.types import OPENING_ACCOUNT, ReadMode

@@ -6,7 +6,7 @@ from io import BytesIO, StringIO
 import attrs
 
 from bankctl.cli import run
-from bankctl.output import Host
+from bankctl.printing.output import Host
 from bankd.errors import Exit
 from bankd.wire.methods import Method
 from bankd.wire.requests import Read, decode_request

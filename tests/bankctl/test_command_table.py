@@ -6,9 +6,9 @@ from itertools import groupby
 import pytest
 
 from bankctl.command_table import COMMANDS, GRAMMAR, GROUPS
-from bankctl.command_types import Command
-from bankctl.help import WIDTH, help_text
-from bankctl.parser import HelpRequest, Invocation, parse
+from bankctl.parsing.command_types import Command
+from bankctl.parsing.help import WIDTH, help_text
+from bankctl.parsing.parser import HelpRequest, Invocation, parse
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 

@@ -11,7 +11,7 @@ import pytest
 from bankctl.batch import sender
 from bankctl.cli import run
 from bankctl.commands import account_import, export
-from bankctl.output import Host
+from bankctl.printing.output import Host
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.status import MembershipReport

@@ -12,7 +12,7 @@ import pytest
 from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
 from bankctl.commands import cluster, members, top
 from bankctl.load_generator import Load
-from bankctl.parser import parse
+from bankctl.parsing.parser import parse
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit

@@ -5,10 +5,10 @@ from io import BytesIO, StringIO
 
 import pytest
 
-from bankctl.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old, to_cells
 from bankctl.errors import Failure
-from bankctl.output import Format, Host, Listing, Printer, Record
-from bankctl.table import TABLE_BLOCK_ROWS, width
+from bankctl.printing.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old, to_cells
+from bankctl.printing.output import Format, Host, Listing, Printer, Record
+from bankctl.printing.table import TABLE_BLOCK_ROWS, width
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit
 from bankd.types import AGE_UNKNOWN_MS

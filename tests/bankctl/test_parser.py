@@ -7,7 +7,7 @@ import pytest
 
 from bankctl.command_table import GRAMMAR
 from bankctl.errors import CommandFailed
-from bankctl.parser import HelpRequest, Invocation, parse, wants_json
+from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, Stale
 

@@ -14,7 +14,7 @@ from bankd.types import DirectoryId, LogIndex, NodeId
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.requests import ChangeMembers, decode_request
-from tests.bankctl.test_cluster import MEMBERS, node
+from tests.bankctl.commands.test_cluster import MEMBERS, node
 
 N3 = NodeId("n3")
 REMOVE, ADD = (

@@ -7,8 +7,8 @@ import pickle
 import attrs
 import pytest
 
-from bankctl.columns import to_json
 from bankctl.commands import accounts, transfers
+from bankctl.printing.columns import to_json
 from bankd.client import (
     Account,
     AccountsPage,

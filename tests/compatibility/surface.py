@@ -120,7 +120,7 @@ def commands():
 
 def help_of_bankctl(*words):
     from bankctl.cli import run
-    from bankctl.output import Host
+    from bankctl.printing.output import Host
 
     host = Host(BytesIO(), StringIO(), StringIO(), {})
     run([*words, "--help"], host)

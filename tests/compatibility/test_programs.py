@@ -15,7 +15,7 @@ RUN_COMMANDS = """
 import json, shlex, sys
 from io import BytesIO, StringIO
 from bankctl.cli import run
-from bankctl.output import Host
+from bankctl.printing.output import Host
 
 for line in sys.stdin:
     host = Host(BytesIO(b"from,to,amount\\na,b,0.01\\n"), StringIO(), StringIO(), {"BANKCTL_ENDPOINTS": sys.argv[1]})

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from bankctl import cli
-from bankctl.output import Host
+from bankctl.printing.output import Host
 from bankd import os_files
 from bankd.address import split_address
 from bankd.client import SyncBankClient

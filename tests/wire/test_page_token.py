@@ -6,7 +6,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankctl.columns import exactly_for_spreadsheet
+from bankctl.printing.columns import exactly_for_spreadsheet
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ChangePosition, Mark
 from bankd.core.ledger.reads.marks import BANK_MAX, TIME_MS_MAX

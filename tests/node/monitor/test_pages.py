@@ -8,8 +8,8 @@ import trio
 from anyio.streams.tls import TLSStream
 from prometheus_client.parser import text_string_to_metric_families
 
-from bankctl.columns import to_json
 from bankctl.commands.cluster import CLUSTER, NODES, node_row, summary
+from bankctl.printing.columns import to_json
 from bankd.auth.roles import Role
 from bankd.cluster_view import view_of
 from bankd.config import Config

@@ -7,7 +7,7 @@ none: they are set for all commands. What depends on a file or on the cluster is
 from collections.abc import Iterator
 from datetime import datetime
 
-from bankctl.parser import Invocation
+from bankctl.parsing.parser import Invocation
 
 
 def ignored_flags(asked: Invocation) -> Iterator[str]:

@@ -17,8 +17,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_types import Argument, Command, Flag, Grammar, Group, Parse
 from bankctl.errors import usage
+from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group, Parse
 from bankd.commandline.output import suggestion
 
 HELP: Final = "help"  # before a command, or alone

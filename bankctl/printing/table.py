@@ -7,7 +7,7 @@ from unicodedata import combining, east_asian_width
 
 import attrs
 
-from bankctl.columns import Column, Row
+from bankctl.printing.columns import Column, Row
 
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from textwrap import fill
 from typing import Final
 
-from bankctl.command_types import Command, Flag, Grammar, Group
+from bankctl.parsing.command_types import Command, Flag, Grammar, Group
 
 WIDTH: Final = 80
 LEFT_MAX: Final = 24  # a longer left side gets a line of its own

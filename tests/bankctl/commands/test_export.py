@@ -11,7 +11,7 @@ import pytest
 from bankctl import export_file
 from bankctl.batch.reader import BatchInvalid, read_batch
 from bankctl.commands import export
-from bankctl.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
+from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
+from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
 from bankd.types import AGE_UNKNOWN_MS
 from bankd.units import byte_size, format_money

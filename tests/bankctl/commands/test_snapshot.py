@@ -9,8 +9,8 @@ from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
 from bankctl.commands import snapshot
 from bankctl.errors import CommandFailed
-from bankctl.output import Host, Printer
-from bankctl.parser import Invocation, parse
+from bankctl.parsing.parser import Invocation, parse
+from bankctl.printing.output import Host, Printer
 from bankd.core.replica.refusals import snapshot_under_way
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import TimeNs

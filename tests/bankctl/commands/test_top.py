@@ -15,15 +15,15 @@ import pytest
 from bankctl.cli import run
 from bankctl.cluster_history import History, Sample
 from bankctl.cluster_picture import ASCII_BARS, BARS, picture
-from bankctl.output import Host
-from bankctl.screen import ENTER, LEAVE, Screen
-from bankctl.table import width
+from bankctl.printing.output import Host
+from bankctl.printing.screen import ENTER, LEAVE, Screen
+from bankctl.printing.table import width
 from bankd.cluster_view import view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.status import MemberStatus, Shortage
 from bankd.types import NodeId, Term
+from tests.bankctl.commands.test_cluster import node
 from tests.bankctl.harness import Terminal, bankctl
-from tests.bankctl.test_cluster import node
 from tests.client.fake_server import FakeBank, FakeServer
 
 LONG_S = 3600.0

@@ -20,9 +20,9 @@ from unicodedata import category
 
 import attrs
 
-from bankctl.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
 from bankctl.errors import Failure
-from bankctl.table import GAP, filled, table_lines, width
+from bankctl.printing.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
+from bankctl.printing.table import GAP, filled, table_lines, width
 from bankd.commandline.output import tell
 from bankd.commandline.terminal import Progress
 

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, Self
 
-from bankctl.keyboard import keyboard_of
-from bankctl.output import Host
+from bankctl.printing.keyboard import keyboard_of
+from bankctl.printing.output import Host
 from bankd.commandline.terminal import COLUMNS
 
 ENTER: Final = "\x1b[?1049h\x1b[?25l"  # the second screen, without a cursor

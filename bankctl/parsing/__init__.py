@@ -1,0 +1,1 @@
+"""Read a command line by the table of commands, and describe it in the help."""
