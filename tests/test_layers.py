@@ -6,6 +6,7 @@ rests on the pure part: no clock, no randomness, no environment, no scheduler ca
 """
 
 import ast
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -139,7 +140,7 @@ FOLDERS = {
     "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),
     "bankd.simulator.world.judges": ("judges", "consensus", "state"),
     "bankctl": ("cli", "commands", "batch", "parsing", "printing"),
-}  # end of FOLDERS
+}
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
@@ -234,6 +235,11 @@ def test_folders_of_a_package_import_only_those_below_them(package, order):
         if name.startswith(tuple(f"{package}.{above}." for above in order[:place]))
     ]
     assert upward == []
+
+
+def test_no_folder_of_the_program_has_many_files():
+    counts = Counter(file.parent for _, file in modules())
+    assert {folder: count for folder, count in counts.items() if count > FILES_MAX} == {}
 
 
 PLANTED = [

@@ -18,7 +18,7 @@ from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.offline.restore import INDEX_STEP
 from bankd.types import TransferStatus
 from tests.compatibility.write_data import DATA, shown
-from tests.in_process.world import Settings, World, address_of, run
+from tests.in_process.harness.world import Settings, World, address_of, run
 
 N1, N2, N3 = NODES = ("n1", "n2", "n3")
 N3_ENDS_BEFORE = 60  # entries of the log

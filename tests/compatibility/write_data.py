@@ -26,9 +26,9 @@ from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag
 from tests.compatibility.program import TODAY, unpack
-from tests.in_process.caller import Caller
-from tests.in_process.client import CLUSTER
-from tests.processes.clusters import N1, N2, N3, edit
+from tests.in_process.harness.caller import Caller
+from tests.in_process.harness.client import CLUSTER
+from tests.processes.harness.clusters import N1, N2, N3, edit
 
 DATA = Path(__file__).with_name("data")
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 25'

@@ -11,10 +11,10 @@ import pytest
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.client.fake_server import FakeBank, FakeServer
-from tests.gateway.calls import DEADLINE_S, Bank
+from tests.gateway.harness.calls import DEADLINE_S, Bank
+from tests.gateway.harness.process import GatewayProcess
+from tests.gateway.harness.secured import run_secured
 from tests.gateway.node_js import make
-from tests.gateway.process import GatewayProcess
-from tests.gateway.secured import run_secured
 from tests.requirements import needs
 
 _NUMBERS = count(1)

@@ -9,9 +9,9 @@ import pytest
 from bankd.auth.roles import ALLOWED, PERMISSION_DENIED, Role
 from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.grpc_api.rpc_handlers import SERVICES
-from tests.gateway.calls import DEADLINE_S, Bank, refused
-from tests.gateway.secured import TOKENS, UNKNOWN_TOKEN
-from tests.processes.waiting import wait_until
+from tests.gateway.harness.calls import DEADLINE_S, Bank, refused
+from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
+from tests.processes.harness.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 

@@ -4,7 +4,7 @@ import grpc
 
 from bankd.pb import bank_pb2
 from bankd.types import BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT
-from tests.gateway.calls import refused
+from tests.gateway.harness.calls import refused
 
 
 def test_the_rows_of_a_batch_take_effect_in_order_each_on_its_own(bank, name):

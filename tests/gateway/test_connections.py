@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from bankd.grpc_api import server
-from tests.gateway.http2 import ACK, END_STREAM, PREFACE, Http2Connection, Http2Frame, Kind, ping, unary_call
-from tests.gateway.threaded import GatewayThread
-from tests.processes.waiting import wait_until
+from tests.gateway.harness.http2 import ACK, END_STREAM, PREFACE, Http2Connection, Http2Frame, Kind, ping, unary_call
+from tests.gateway.harness.threaded import GatewayThread
+from tests.processes.harness.waiting import wait_until
 
 PINGS = 20
 BURST = 1500

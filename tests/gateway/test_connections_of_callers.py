@@ -18,8 +18,8 @@ from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from bankd.wire.requests import decode_request
 from tests.client.fake_server import Hold
-from tests.gateway.calls import DEADLINE_S, refused, transfer_request
-from tests.gateway.threaded import GatewayThread
+from tests.gateway.harness.calls import DEADLINE_S, refused, transfer_request
+from tests.gateway.harness.threaded import GatewayThread
 
 TRANSFERS_EACH = 20
 BALANCE = codec.encode_get_balance("a", LINEARIZABLE)

@@ -12,7 +12,6 @@ from bankd.client import TransferRequest
 from bankd.grpc_api import rpc_handlers
 from bankd.node import serve
 from tests.client.fake_server import WAITED_OUT_S
-from tests.gateway.calls import DEADLINE_S
 from tests.gateway.contract_cases import (
     CASES,
     ELSEWHERE,
@@ -24,11 +23,12 @@ from tests.gateway.contract_cases import (
     Then,
 )
 from tests.gateway.contract_clients import Grpcio, GrpcJs, OwnProtocol, Place, TypeScript
+from tests.gateway.harness.calls import DEADLINE_S
+from tests.gateway.harness.node_thread import HISTORY_FILE_ROWS, NodeThread
+from tests.gateway.harness.process import free_address
+from tests.gateway.harness.secured import TOKENS
+from tests.gateway.harness.threaded import GatewayThread
 from tests.gateway.node_js import ROOT
-from tests.gateway.node_thread import HISTORY_FILE_ROWS, NodeThread
-from tests.gateway.process import free_address
-from tests.gateway.secured import TOKENS
-from tests.gateway.threaded import GatewayThread
 
 CLIENTS = {"grpcio": Grpcio, "grpc-js": GrpcJs, "TypeScript": TypeScript, "BankClient": OwnProtocol}
 WITHOUT_MESSAGES = ("TypeScript", "BankClient")  # they keep those of answers to themselves

@@ -5,7 +5,7 @@ import pytest
 
 from bankd.pb import bank_pb2
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from tests.gateway.calls import DEADLINE_S, refused
+from tests.gateway.harness.calls import DEADLINE_S, refused
 
 
 @pytest.mark.parametrize("body", [b"\x0a\x04\x0a\x02\xff\xfe", b"\xff", b"\x0a\x7f"], ids=["UTF-8", "tag", "length"])

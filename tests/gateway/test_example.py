@@ -12,8 +12,8 @@ from sysconfig import get_path
 import pytest
 
 from bankd.auth.roles import Role
-from tests.gateway.calls import Bank
-from tests.gateway.secured import TOKENS
+from tests.gateway.harness.calls import Bank
+from tests.gateway.harness.secured import TOKENS
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "grpc.md").read_text()

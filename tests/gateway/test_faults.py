@@ -11,8 +11,8 @@ from bankd.grpc_api.errors import OUTCOME_UNKNOWN_MESSAGE
 from bankd.pb import bank_pb2
 from bankd.wire.methods import Method
 from tests.client.fake_server import WAITED_OUT_S, DropAfter, Hold, NeverAnswer, Refuse
-from tests.gateway.calls import DEADLINE_S, Bank, refused, transfer_request
-from tests.gateway.threaded import GatewayThread
+from tests.gateway.harness.calls import DEADLINE_S, Bank, refused, transfer_request
+from tests.gateway.harness.threaded import GatewayThread
 
 # For calls that get no answer of the bank. The gateway gives them up by itself: with a deadline of the caller's, a busy
 # machine could let that one come first.

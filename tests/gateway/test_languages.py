@@ -12,8 +12,8 @@ import pytest
 
 from bankd.pb import bank_pb2, bank_pb2_grpc
 from tests.client.fake_server import NeverAnswer
+from tests.gateway.harness.threaded import GatewayThread
 from tests.gateway.node_js import ROOT
-from tests.gateway.threaded import GatewayThread
 from tests.requirements import lacks
 
 PAGE = ROOT / "docs" / "languages.md"

@@ -15,10 +15,10 @@ from bankd.errors import Exit
 from bankd.pb import bank_pb2
 from tests.client.fake_server import FakeServer
 from tests.gateway.api.test_health import SERVING, watch
-from tests.gateway.calls import DEADLINE_S, Bank
-from tests.gateway.process import GatewayProcess, free_address
-from tests.gateway.secured import tls_section
-from tests.processes.waiting import wait_until
+from tests.gateway.harness.calls import DEADLINE_S, Bank
+from tests.gateway.harness.process import GatewayProcess, free_address
+from tests.gateway.harness.secured import tls_section
+from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs
 from tests.tls.certificates import Certificates, client, node
 from tests.tls.test_session import context

@@ -5,7 +5,7 @@ import pytest
 
 from bankd.demo.local_cluster import LocalCluster
 from bankd.pb import bank_pb2
-from tests.gateway.calls import Bank
+from tests.gateway.harness.calls import Bank
 
 TRANSFERS_EACH = 20
 WRITES_MAX = 20

@@ -7,8 +7,8 @@ from urllib.request import Request, urlopen
 import pytest
 
 from bankd.auth.roles import Role
-from tests.gateway.calls import DEADLINE_S
-from tests.gateway.secured import TOKENS, UNKNOWN_TOKEN
+from tests.gateway.harness.calls import DEADLINE_S
+from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
 
 pytestmark = pytest.mark.processes
 

@@ -13,9 +13,9 @@ from bankd.pb import bank_pb2
 from bankd.wire.methods import Method
 from tests.client.fake_server import FakeServer, Hold, NeverAnswer
 from tests.gateway.api.test_health import NOT_SERVING, watch
-from tests.gateway.calls import DEADLINE_S, Bank, transfer_request, unpack
-from tests.gateway.process import GatewayProcess
-from tests.gateway.secured import tls_section
+from tests.gateway.harness.calls import DEADLINE_S, Bank, transfer_request, unpack
+from tests.gateway.harness.process import GatewayProcess
+from tests.gateway.harness.secured import tls_section
 from tests.tls.certificates import Certificates, client
 from tests.tls.certificates import node as named_node
 from tests.tls.test_session import context

@@ -10,9 +10,9 @@ import pytest
 from bankd.auth.roles import Role
 from bankd.grpc_api.change_streams import PATH
 from bankd.grpc_api.rpc_handlers import SERVICES
-from tests.gateway.calls import Bank
+from tests.gateway.harness.calls import Bank
+from tests.gateway.harness.secured import TOKENS
 from tests.gateway.node_js import ROOT
-from tests.gateway.secured import TOKENS
 from tests.requirements import lacks
 
 pytestmark = [pytest.mark.long, pytest.mark.processes]

@@ -7,7 +7,7 @@ from opentelemetry.trace import format_span_id
 
 from bankd.pb import bank_pb2, wire_pb2
 from tests.client.fake_server import FakeBank, FakeServer
-from tests.gateway.threaded import GatewayThread
+from tests.gateway.harness.threaded import GatewayThread
 from tests.tracing.recorded import CLIENT, SERVER
 from tests.tracing.recorded import spans as spans
 

@@ -17,7 +17,7 @@ from bankd.errors import Exit, FileUnusable
 from bankd.simulator.campaign.command import COUNT_MAX, DAY_S, SEED_MAX
 from bankd.simulator.campaign.one import save_history
 from tests.in_process.drawn import SECONDS, run_seed
-from tests.in_process.verdict import DRIFT_PPM_MAX
+from tests.in_process.harness.verdict import DRIFT_PPM_MAX
 
 SEED_S_MAX = 300.0  # of real time: about a hundred times what a run takes
 SUMMED = ("calls", "operations", "unjudged", "acknowledged", "changes", "disturbed")

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.in_process.faults import Faults
-from tests.in_process.verdict import judge
-from tests.in_process.world import ELECTION_TIMEOUT_S, Settings, World, run
+from tests.in_process.harness.faults import Faults
+from tests.in_process.harness.verdict import judge
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S, Settings, World, run
 
 HERE = Path(__file__).parent
 SEED_DEFAULT = 1

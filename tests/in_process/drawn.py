@@ -14,12 +14,12 @@ from bankd.simulator.history.records import Record
 from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
 from bankd.types import NodeId
-from tests.in_process.fault_sequence import FaultSequence
-from tests.in_process.faults import Faults
-from tests.in_process.operator import Operator
-from tests.in_process.verdict import judge
-from tests.in_process.workload import Workload
-from tests.in_process.world import NEVER, PATIENT, Settings, World, run
+from tests.in_process.harness.fault_sequence import FaultSequence
+from tests.in_process.harness.faults import Faults
+from tests.in_process.harness.operator import Operator
+from tests.in_process.harness.verdict import judge
+from tests.in_process.harness.workload import Workload
+from tests.in_process.harness.world import NEVER, PATIENT, Settings, World, run
 
 SECONDS = 25  # of faults; then all is mended
 REST_S = 5.0

@@ -6,8 +6,8 @@ import trio
 from bankd.node.peers.links import RETRY_S_MAX
 from bankd.simulator.history.records import Moved
 from bankd.simulator.world.plans.plan import DiskOdds
-from tests.in_process.client import OK, open_two
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.client import OK, open_two
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 TRANSFERS = 20
 UNHARMED_S = 0.05

@@ -7,8 +7,8 @@ import attrs
 import trio
 
 from bankd.simulator.history.records import BalanceFound, Moved
-from tests.in_process.client import open_two
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 LONG_S = 5 * ELECTION_TIMEOUT_S
 

@@ -10,7 +10,7 @@ from bankd.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.snapshot import manager
 from bankd.types import NodeId
-from tests.in_process.client import open_two
+from tests.in_process.harness.client import open_two
 from tests.in_process.test_upgrades import install
 
 N1, N2, N3 = map(NodeId, ("n1", "n2", "n3"))

@@ -11,8 +11,8 @@ from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
-from tests.in_process.client import open_two
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 BROKEN_WAYS = pytest.mark.parametrize("broken", ["both ways", "from it", "to it"])
 

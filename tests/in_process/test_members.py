@@ -8,7 +8,7 @@ import trio
 from bankd.errors import BankError, NodeRemoved
 from bankd.simulator.history.records import Opened
 from bankd.types import NodeId, Stale
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 N1, N2, N3, N4, N5 = map(NodeId, ("n1", "n2", "n3", "n4", "n5"))
 CHANGE_S = 20.0

@@ -16,8 +16,8 @@ from bankd.wire.gossip_codec import encode_gossip_message
 from bankd.wire.hello import Endpoint, Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.client import CLUSTER
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.client import CLUSTER
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 N4 = NodeId("n4")
 NOTICED_S = 30.0  # far more than the mesh needs

@@ -8,8 +8,8 @@ from bankd.types import LINEARIZABLE, NodeId
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
-from tests.in_process.client import open_two
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 STOPPED = pytest.mark.parametrize("stop", ["freeze", "keep_busy"])
 

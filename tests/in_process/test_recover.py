@@ -7,8 +7,8 @@ import trio
 
 from bankd.offline.recover import serve_until_member
 from bankd.snapshot.start import as_joining
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 from tests.in_process.test_members import works
-from tests.in_process.world import ELECTION_TIMEOUT_S
 
 
 async def recover(cluster, host, file, *, was_started):

@@ -12,7 +12,7 @@ import pytest
 
 from bankd.cli import main as bankd
 from tests.in_process.drawn import run_seed
-from tests.in_process.verdict import DRIFT_PPM_MAX
+from tests.in_process.harness.verdict import DRIFT_PPM_MAX
 
 FIRST = 1000
 SEEDS = 12

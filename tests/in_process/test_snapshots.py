@@ -11,8 +11,8 @@ from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.manager import SENT_BYTES
 from bankd.snapshot.start import open_disk
-from tests.in_process.client import open_two
-from tests.in_process.world import address_of
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import address_of
 
 SNAPSHOT_EVERY = 4
 ENTRIES = 4 * SNAPSHOT_EVERY

@@ -11,8 +11,8 @@ from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.client import open_two
-from tests.in_process.world import address_of
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import address_of
 from tests.tracing.recorded import CLIENT, INTERNAL, SERVER
 from tests.tracing.recorded import spans as spans
 

@@ -11,7 +11,7 @@ import pytest
 
 from bankd.errors import Exit
 from tests.processes import episode
-from tests.processes.injectors import INJECTORS
+from tests.processes.harness.injectors import INJECTORS
 
 
 def main():

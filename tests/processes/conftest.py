@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.demo.local_cluster import LocalCluster
-from tests.processes.clusters import SETTINGS
+from tests.processes.harness.clusters import SETTINGS
 
 
 @pytest.fixture

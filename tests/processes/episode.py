@@ -6,10 +6,10 @@ The seed repeats the order of the faults and what each of them draws, but not wh
 import random
 from contextlib import ExitStack
 
-from tests.processes.clusters import N2, N3, NODES, NetworkedCluster, edit, judged, keep_data_in
-from tests.processes.disks import journalled_disk, small_disk
-from tests.processes.injectors import INJECTORS, Stage
-from tests.processes.namespaces import namespaces
+from tests.processes.harness.clusters import N2, N3, NODES, NetworkedCluster, edit, judged, keep_data_in
+from tests.processes.harness.disks import journalled_disk, small_disk
+from tests.processes.harness.injectors import INJECTORS, Stage
+from tests.processes.harness.namespaces import namespaces
 from tests.requirements import needs, needs_root
 
 SMALL_DISK = "256m"  # for the log of one episode many times over

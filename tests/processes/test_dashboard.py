@@ -8,9 +8,9 @@ from selenium.webdriver.support.wait import WebDriverWait
 
 from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.demo.local_cluster import LocalCluster
-from tests.gateway.secured import tls_section
-from tests.processes.clusters import SETTINGS
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.gateway.harness.secured import tls_section
+from tests.processes.harness.clusters import SETTINGS
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.requirements import needs
 from tests.tls.certificates import Certificates, node
 

@@ -17,11 +17,11 @@ import pytest
 
 from tests.deploy.test_files import DEPLOY, expressions
 from tests.packaging.test_install import install, uv, wheel  # noqa: F401
-from tests.processes.clusters import NODES
-from tests.processes.machines import Machines
-from tests.processes.namespaces import namespaces
-from tests.processes.pages import lasting, section_of, typed
-from tests.processes.waiting import wait_until
+from tests.processes.harness.clusters import NODES
+from tests.processes.harness.machines import Machines
+from tests.processes.harness.namespaces import namespaces
+from tests.processes.harness.pages import lasting, section_of, typed
+from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs, needs_root
 
 ROOT = DEPLOY.parent

@@ -10,7 +10,7 @@ from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferReques
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import BankError, Exit, OutcomeUnknown, Overloaded
 from tests.processes import episode
-from tests.processes.clusters import (
+from tests.processes.harness.clusters import (
     N1,
     N3,
     SETTINGS,
@@ -21,9 +21,9 @@ from tests.processes.clusters import (
     status_of,
     wait_caught_up,
 )
-from tests.processes.load import ACCOUNTS
-from tests.processes.tracing import tampered
-from tests.processes.waiting import GIVE_UP_S
+from tests.processes.harness.load import ACCOUNTS
+from tests.processes.harness.tracing import tampered
+from tests.processes.harness.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes
 

@@ -5,9 +5,9 @@ import pytest
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
 from bankd.types import NodeId
-from tests.processes.clusters import SETTINGS, judged, start_missing
-from tests.processes.load import ACCOUNTS
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.processes.harness.clusters import SETTINGS, judged, start_missing
+from tests.processes.harness.load import ACCOUNTS
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

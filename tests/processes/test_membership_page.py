@@ -11,9 +11,9 @@ from bankd.core.replica import refusals
 from bankd.demo.local_cluster import LocalCluster
 from bankd.types import NodeId
 from tests.bankctl.harness import bankctl
-from tests.processes.clusters import SETTINGS
-from tests.processes.pages import lasting, session
-from tests.processes.waiting import wait_until
+from tests.processes.harness.clusters import SETTINGS
+from tests.processes.harness.pages import lasting, session
+from tests.processes.harness.waiting import wait_until
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "membership.md").read_text()
 READ_ONLY = ("bankctl cluster members",)  # asked until it is so: news takes a moment

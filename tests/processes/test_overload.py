@@ -9,10 +9,10 @@ import pytest
 from bankd.client import SyncBankClient
 from bankd.client.retry import RetryPolicy
 from bankd.demo.local_cluster import LocalCluster
-from tests.processes.clusters import SETTINGS, encrypt, open_accounts
 from tests.processes.flood import Flood
-from tests.processes.verdict import check_digests
-from tests.processes.waiting import wait_until
+from tests.processes.harness.clusters import SETTINGS, encrypt, open_accounts
+from tests.processes.harness.verdict import check_digests
+from tests.processes.harness.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 

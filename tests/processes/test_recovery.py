@@ -16,8 +16,8 @@ from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
 from tests.offline.directories import compacted
 from tests.offline.test_restore import config_file
-from tests.processes.clusters import N1, N2, N3, SETTINGS, edit, encrypt, start_missing
-from tests.processes.waiting import GIVE_UP_S
+from tests.processes.harness.clusters import N1, N2, N3, SETTINGS, edit, encrypt, start_missing
+from tests.processes.harness.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes
 

@@ -16,12 +16,12 @@ from bankd.client import SyncBankClient
 from bankd.config import load_config
 from bankd.errors import BankError, NotAllowed
 from tests.compatibility.write_data import DATA
-from tests.in_process.client import CLUSTER
-from tests.processes.clusters import NODES
-from tests.processes.machines import Machines
-from tests.processes.namespaces import namespaces
-from tests.processes.pages import lasting, section_of, typed
-from tests.processes.waiting import wait_until
+from tests.in_process.harness.client import CLUSTER
+from tests.processes.harness.clusters import NODES
+from tests.processes.harness.machines import Machines
+from tests.processes.harness.namespaces import namespaces
+from tests.processes.harness.pages import lasting, section_of, typed
+from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs, needs_root
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "security.md").read_text()

@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 
 from bankd.demo.local_cluster import LocalCluster, free_ports
-from tests.processes.clusters import SETTINGS, encrypt
+from tests.processes.harness.clusters import SETTINGS, encrypt
 from tests.requirements import needs
 
 RESTRICTED = frozenset({"mmap", "mprotect", "socket"})  # allowed with some arguments

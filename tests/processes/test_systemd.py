@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.requirements import needs, needs_root
 
 FOLDER = "/var/lib/bank-cluster"

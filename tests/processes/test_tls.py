@@ -8,8 +8,8 @@ from functools import partial
 import pytest
 
 from bankd.client import SyncBankClient
-from tests.processes.clusters import open_accounts
-from tests.processes.waiting import wait_until
+from tests.processes.harness.clusters import open_accounts
+from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs
 
 pytestmark = pytest.mark.processes

@@ -10,7 +10,7 @@ from opentelemetry.trace import format_trace_id
 
 from bankd.demo.local_cluster import LocalCluster
 from tests.compatibility.program import released as released
-from tests.processes.clusters import N1, SETTINGS
+from tests.processes.harness.clusters import N1, SETTINGS
 from tests.tracing.collector import collecting
 from tests.tracing.recorded import spans as spans
 

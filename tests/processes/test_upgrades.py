@@ -20,12 +20,20 @@ from bankd.types import TransferStatus
 from bankd.wire.hello import Hello, PeerRole, check_program
 from tests.compatibility.program import TODAY
 from tests.compatibility.program import released as released
-from tests.gateway.calls import Bank, refused, transfer_request
-from tests.processes.clusters import N1, SETTINGS, first_index_kept, judged, open_accounts, status_of, wait_caught_up
-from tests.processes.load import WATCHERS
-from tests.processes.pages import lasting, session
-from tests.processes.verdict import check_digests
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.gateway.harness.calls import Bank, refused, transfer_request
+from tests.processes.harness.clusters import (
+    N1,
+    SETTINGS,
+    first_index_kept,
+    judged,
+    open_accounts,
+    status_of,
+    wait_caught_up,
+)
+from tests.processes.harness.load import WATCHERS
+from tests.processes.harness.pages import lasting, session
+from tests.processes.harness.verdict import check_digests
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 
 pytestmark = pytest.mark.processes
 

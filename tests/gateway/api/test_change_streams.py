@@ -10,8 +10,8 @@ from bankd.pb import ledger_pb2
 from bankd.types import ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
 from bankd.wire.methods import Method
 from tests.client.older_server import ServerWithoutSuffixes
-from tests.gateway.calls import Bank, change_request, unpack
-from tests.gateway.threaded import GatewayThread
+from tests.gateway.harness.calls import Bank, change_request, unpack
+from tests.gateway.harness.threaded import GatewayThread
 from tests.grpc_server.http2_client import Client
 
 

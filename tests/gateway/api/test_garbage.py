@@ -7,10 +7,10 @@ from contextlib import contextmanager
 import grpc
 import pytest
 
-from tests.gateway.calls import Bank, refused
-from tests.gateway.node_thread import NodeThread
-from tests.gateway.process import free_address
-from tests.gateway.threaded import GatewayThread
+from tests.gateway.harness.calls import Bank, refused
+from tests.gateway.harness.node_thread import NodeThread
+from tests.gateway.harness.process import free_address
+from tests.gateway.harness.threaded import GatewayThread
 
 
 @contextmanager

@@ -14,8 +14,8 @@ from bankd.client.options import ClientOptions
 from bankd.gateway.probe import find_failure
 from bankd.grpc_api.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService
 from tests.client.fake_server import FakeServer, Refuse
-from tests.gateway.calls import DEADLINE_S
-from tests.gateway.process import GatewayProcess
+from tests.gateway.harness.calls import DEADLINE_S
+from tests.gateway.harness.process import GatewayProcess
 from tests.grpc_server.http2_client import Client
 
 SERVING = health_pb2.HealthCheckResponse.SERVING

@@ -7,7 +7,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 
 from bankd.grpc_api.reflection import Reflection
 from bankd.pb import bank_pb2
-from tests.gateway.calls import DEADLINE_S
+from tests.gateway.harness.calls import DEADLINE_S
 from tests.grpc_server.http2_client import Client
 
 VERSIONS = ["v1", "v1alpha"]

@@ -13,7 +13,7 @@ from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
-from tests.gateway.calls import transfer_request
+from tests.gateway.harness.calls import transfer_request
 from tests.gateway.in_node.test_calls import OPEN, balance_of, callers_of
 from tests.node.scenarios import in_world
 

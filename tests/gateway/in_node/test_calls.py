@@ -20,8 +20,8 @@ from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
-from tests.gateway.calls import transfer_request
-from tests.in_process.world import Settings, config_of
+from tests.gateway.harness.calls import transfer_request
+from tests.in_process.harness.world import Settings, config_of
 from tests.node.scenarios import in_world
 from tests.tracing.recorded import SERVER
 from tests.tracing.recorded import spans as spans

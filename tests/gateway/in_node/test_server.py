@@ -12,7 +12,7 @@ from bankd.errors import Exit
 from bankd.grpc_server.frames import GOAWAY, PREFACE, SETTINGS, encode_frame
 from bankd.pb import bank_pb2
 from tests.gateway.api.test_health import NOT_SERVING, SERVING, watch
-from tests.gateway.calls import Bank
+from tests.gateway.harness.calls import Bank
 from tests.grpc_server.http2_client import Client
 
 LARGE = "x" * 3700  # as metadata it is one byte from the second call on

@@ -21,8 +21,8 @@ from bankd.wire.frames import FLAG_HOPPED, FrameKind
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.client import CLUSTER
-from tests.in_process.world import LIMITS, NODES, run_world
+from tests.in_process.harness.client import CLUSTER
+from tests.in_process.harness.world import LIMITS, NODES, run_world
 from tests.node.io.test_encryption import dial_tls, greet, secure
 from tests.tls.certificates import Certificates, client, node
 

@@ -9,9 +9,9 @@ from bankd.client import BankClient
 from bankd.wire.client_codec import encode_digest
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
-from tests.in_process.client import CLUSTER, client_environment
-from tests.in_process.scheduler import Process
-from tests.in_process.world import NODES, address_of, run_world
+from tests.in_process.harness.client import CLUSTER, client_environment
+from tests.in_process.harness.scheduler import Process
+from tests.in_process.harness.world import NODES, address_of, run_world
 from tests.node.admission.test_access import TOKENS, certificates, connect, protect, reason, tokens, wait_version  # noqa: F401
 from tests.node.io.test_encryption import greet
 

@@ -14,8 +14,8 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.client import open_two
-from tests.in_process.world import NODES
+from tests.in_process.harness.client import open_two
+from tests.in_process.harness.world import NODES
 from tests.node.admission.test_access import CREATE, TOKENS, connect, protect, reason
 from tests.node.admission.test_access import certificates as certificates
 from tests.node.admission.test_access import tokens as tokens

@@ -13,8 +13,8 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
-from tests.in_process.scheduler import Process
-from tests.in_process.world import ELECTION_TIMEOUT_S, address_of, run_world
+from tests.in_process.harness.scheduler import Process
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S, address_of, run_world
 from tests.node.scenarios import in_world
 
 

@@ -27,12 +27,12 @@ from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.caller import Caller
-from tests.in_process.client import CLUSTER, client_environment
-from tests.in_process.faults import Faults
-from tests.in_process.network import make_pair
-from tests.in_process.scheduler import Process
-from tests.in_process.world import ELECTION_TIMEOUT_S, NODES, address_of, run_world
+from tests.in_process.harness.caller import Caller
+from tests.in_process.harness.client import CLUSTER, client_environment
+from tests.in_process.harness.faults import Faults
+from tests.in_process.harness.network import make_pair
+from tests.in_process.harness.scheduler import Process
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S, NODES, address_of, run_world
 from tests.tls.certificates import Certificates, client, node
 
 N1, N2, N3 = NODES

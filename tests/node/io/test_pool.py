@@ -15,7 +15,7 @@ from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import PeerRole
 from bankd.wire.methods import Method
-from tests.in_process.network import WINDOW_BYTES, make_pair
+from tests.in_process.harness.network import WINDOW_BYTES, make_pair
 
 UNIT = UNCOUNTED_BYTES  # smaller buffers are not counted
 IDLE_CHECKS_MAX = 3

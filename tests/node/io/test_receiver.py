@@ -15,7 +15,7 @@ from bankd.node.io.transport import TcpPoller, TcpTransport
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.methods import Method
-from tests.in_process.network import MemoryPoller, make_pair
+from tests.in_process.harness.network import MemoryPoller, make_pair
 from tests.node.scenarios import in_world
 
 CLIENTS = 20

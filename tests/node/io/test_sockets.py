@@ -18,9 +18,9 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
-from tests.in_process.caller import Caller
-from tests.in_process.client import CLUSTER
-from tests.in_process.world import Settings, config_of
+from tests.in_process.harness.caller import Caller
+from tests.in_process.harness.client import CLUSTER
+from tests.in_process.harness.world import Settings, config_of
 
 N1 = "n1"
 ACCOUNTS = 1000

@@ -22,8 +22,8 @@ from bankd.http.pages import Request
 from bankd.node.io.encryption import Encryption
 from bankd.node.monitor.metrics import node_metrics
 from bankd.process.memory import Memory
-from tests.in_process.client import CLUSTER
-from tests.in_process.world import run_world
+from tests.in_process.harness.client import CLUSTER
+from tests.in_process.harness.world import run_world
 from tests.requirements import needs
 from tests.tls.certificates import Certificates
 from tests.tls.certificates import node as name_of_node

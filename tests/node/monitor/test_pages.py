@@ -19,7 +19,7 @@ from bankd.node.monitor.dashboard import Dashboard
 from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
 from tests.http.asking import Asker
-from tests.in_process.client import CLUSTER as CLUSTER_NAME
+from tests.in_process.harness.client import CLUSTER as CLUSTER_NAME
 from tests.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.node.scenarios import in_world
 from tests.requirements import needs

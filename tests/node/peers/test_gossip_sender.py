@@ -26,7 +26,7 @@ from bankd.wire.gossip_codec import decode_gossip_message
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.raft_codec import COUNTER_MAX
-from tests.in_process.network import MemoryPoller, make_pair
+from tests.in_process.harness.network import MemoryPoller, make_pair
 from tests.node.peers.test_data_loss import new_known_peers
 
 CLUSTER_ID = 1

@@ -21,7 +21,7 @@ from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder,
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.network import MemoryPoller, make_pair
+from tests.in_process.harness.network import MemoryPoller, make_pair
 from tests.node.peers.test_data_loss import new_known_peers
 
 PEER = "n2"

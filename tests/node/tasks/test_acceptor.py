@@ -17,8 +17,8 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
-from tests.in_process.client import CLUSTER
-from tests.in_process.world import ELECTION_TIMEOUT_S, NODES, run_world
+from tests.in_process.harness.client import CLUSTER
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S, NODES, run_world
 from tests.node.scenarios import in_world
 
 OPEN_FILES_MAX = 128

@@ -4,7 +4,7 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.world import ELECTION_TIMEOUT_S
+from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 from tests.node.scenarios import in_world
 
 QUEUE = 200

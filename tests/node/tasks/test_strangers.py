@@ -14,7 +14,7 @@ from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.world import run_world
+from tests.in_process.harness.world import run_world
 from tests.node.admission.test_access import TOKENS, certificates, connect, pay, protect, reason, tokens  # noqa: F401
 from tests.node.tasks.test_acceptor import ended, served
 

@@ -14,8 +14,8 @@ from bankd.config.settings import ClusterSection, ListenSection, NodeSection, Ra
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.node.grpc.server import serve_with_grpc
 from bankd.node.io.environment import start_group_commit, system_environment
-from tests.gateway.calls import DEADLINE_S
-from tests.gateway.process import free_address
+from tests.gateway.harness.calls import DEADLINE_S
+from tests.gateway.harness.process import free_address
 
 HISTORY_FILE_ROWS = 8
 POLL_S = 0.005

@@ -10,9 +10,9 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 
 from tests.compatibility.program import TODAY
-from tests.processes.clusters import NODES
+from tests.processes.harness.clusters import NODES
+from tests.processes.harness.waiting import GIVE_UP_S
 from tests.processes.test_upgrades import install
-from tests.processes.waiting import GIVE_UP_S
 
 SSH = """\
 #!/bin/sh

@@ -9,10 +9,10 @@ from bankd.demo.local_cluster import STATUS_S_MAX, LocalCluster
 from bankd.errors import BankError
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.types import NodeId
-from tests.processes.load import ACCOUNTS, OPENING, under_load
-from tests.processes.namespaces import PORT
-from tests.processes.verdict import judge
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.processes.harness.load import ACCOUNTS, OPENING, under_load
+from tests.processes.harness.namespaces import PORT
+from tests.processes.harness.verdict import judge
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.tls import certificates
 
 SETTINGS = {

@@ -2,7 +2,7 @@
 
 import trio
 
-from tests.in_process.faults import Faults
+from tests.in_process.harness.faults import Faults
 
 LASTS_MS_MAX = 5_000
 GAP_MS_MAX = 1_500

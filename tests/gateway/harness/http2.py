@@ -6,7 +6,7 @@ from struct import pack, unpack
 
 import attrs
 
-from tests.gateway.calls import DEADLINE_S
+from tests.gateway.harness.calls import DEADLINE_S
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 ACK = END_STREAM = 0x1

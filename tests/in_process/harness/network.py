@@ -21,9 +21,9 @@ from trio.lowlevel import ParkingLot, checkpoint
 
 from bankd.node.io.transport import Transport
 from bankd.simulator.world.random import Stream
-from tests.in_process.scheduler import Process
-from tests.in_process.timers import Timers
-from tests.in_process.trace import Trace
+from tests.in_process.harness.scheduler import Process
+from tests.in_process.harness.timers import Timers
+from tests.in_process.harness.trace import Trace
 
 WINDOW_BYTES = 64 * 1024
 BACKLOG = 128

@@ -13,10 +13,10 @@ import attrs
 import pytest
 
 from bankd.errors import BankError, Exit
-from tests.processes.clusters import N2, N3, NODES, NetworkedCluster, start_missing, wait_other_leader
-from tests.processes.disks import JournalledDisk, SmallDisk
-from tests.processes.tracing import tampered, wait_injected
-from tests.processes.waiting import expect, wait_until
+from tests.processes.harness.clusters import N2, N3, NODES, NetworkedCluster, start_missing, wait_other_leader
+from tests.processes.harness.disks import JournalledDisk, SmallDisk
+from tests.processes.harness.tracing import tampered, wait_injected
+from tests.processes.harness.waiting import expect, wait_until
 
 DISK_CALLS = ("fdatasync", "pwrite64")
 HANG_US = 60_000_000

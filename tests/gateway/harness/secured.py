@@ -10,7 +10,7 @@ from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.auth.roles import Role
 from bankd.demo.local_cluster import LocalCluster
 from tests.gateway.api.test_health import SERVING, watch
-from tests.gateway.process import GatewayProcess, free_address
+from tests.gateway.harness.process import GatewayProcess, free_address
 from tests.tls.certificates import Certificates, client, node
 
 TOKENS = {role: make_token(bytes([number]) * TOKEN_BYTES) for number, role in enumerate(Role)}

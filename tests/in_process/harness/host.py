@@ -15,9 +15,9 @@ from bankd.node.serve import serve
 from bankd.process.memory import Memory
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
-from tests.in_process.committer import NS_PER_S, LoopCommitter
-from tests.in_process.network import MemoryPoller
-from tests.in_process.scheduler import Process
+from tests.in_process.harness.committer import NS_PER_S, LoopCommitter
+from tests.in_process.harness.network import MemoryPoller
+from tests.in_process.harness.scheduler import Process
 
 EPOCH_NS = 1_700_000_000_000_000_000
 FREE_BYTES = 2**40

@@ -11,7 +11,7 @@ from bankd.gateway.connections import CallerConnections
 from bankd.grpc_api.health import HealthService
 from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
 from bankd.grpc_api.server import make_server
-from tests.gateway.calls import DEADLINE_S
+from tests.gateway.harness.calls import DEADLINE_S
 
 START_SECONDS_MAX = 120
 IN_FLIGHT_MAX = 1000

@@ -11,8 +11,8 @@ from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.linearizability import search
 from bankd.simulator.history.records import Move, Moved
 from bankd.types import TransferStatus
-from tests.processes.load import ACCOUNTS, OPENING
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.processes.harness.load import ACCOUNTS, OPENING
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 
 HISTORY = "history.jsonl"  # for `bankd check-history`
 FAULTS_SHOWN_MAX = 10

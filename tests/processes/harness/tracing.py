@@ -14,7 +14,7 @@ from pathlib import Path
 
 import attrs
 
-from tests.processes.waiting import wait_until
+from tests.processes.harness.waiting import wait_until
 from tests.requirements import lacks, needs
 
 SYNC_CALLS = "fdatasync,pwrite64"

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from tests.in_process.host import FREE_BYTES
+from tests.in_process.harness.host import FREE_BYTES
 
 END_S_MAX = 1.0  # from the failure of its disk to the end of a process
 

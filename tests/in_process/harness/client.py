@@ -8,7 +8,7 @@ from bankd.client.drivers.environment import Environment
 from bankd.simulator.history.records import Opened
 from bankd.simulator.world.random import Stream
 from bankd.types import TransferStatus
-from tests.in_process.host import EPOCH_NS
+from tests.in_process.harness.host import EPOCH_NS
 
 CLUSTER = "test"
 OK = bytes([TransferStatus.COMMITTED_OK])  # the statuses of one transfer

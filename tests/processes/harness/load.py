@@ -16,7 +16,7 @@ import trio
 
 from bankd.client import BankClient
 from bankd.simulator.history.records import BalanceFound, Moved, Opened
-from tests.processes.waiting import GIVE_UP_S, wait_until
+from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.recorded_client import History, RecordedClient
 
 ACCOUNTS = [f"acct{number}" for number in range(8)]

@@ -29,13 +29,13 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.types import NodeId
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
-from tests.in_process.caller import Caller
-from tests.in_process.client import CLUSTER, client_environment
-from tests.in_process.host import Host
-from tests.in_process.network import LATENCY_S_MAX, Network, peer_host
-from tests.in_process.scheduler import Process, Scheduler
-from tests.in_process.timers import Timers
-from tests.in_process.trace import Trace
+from tests.in_process.harness.caller import Caller
+from tests.in_process.harness.client import CLUSTER, client_environment
+from tests.in_process.harness.host import Host
+from tests.in_process.harness.network import LATENCY_S_MAX, Network, peer_host
+from tests.in_process.harness.scheduler import Process, Scheduler
+from tests.in_process.harness.timers import Timers
+from tests.in_process.harness.trace import Trace
 from tests.recorded_client import History, RecordedClient
 
 NODES = tuple(NodeId(f"n{number}") for number in (1, 2, 3))
