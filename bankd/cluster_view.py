@@ -209,7 +209,7 @@ def log_time_warning(clock: ClockStatus | None) -> str:
         return ""
     return (
         f"of the log is {rough_duration(clock.log_ahead_ms / 1000)} ahead of the clocks, so new transfers get that "
-        'time (see "A wrong clock" in docs/operations.md)'
+        'time (see "A wrong clock" in docs/troubleshooting.md)'
     )
 
 

@@ -24,7 +24,7 @@ Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-0
 A time that the clocks of that zone skip or show twice needs its offset.
 
 A command that writes and is cut short says on stderr how far it came, and how to continue. After SIGTERM, SIGHUP or a closed pipe it then dies of that signal.
-[operations.md](operations.md) says which command helps when something is wrong, and what the [exit codes](operations.md#exit-codes) mean.
+[troubleshooting.md](troubleshooting.md) says which command helps when something is wrong, and what the [exit codes](troubleshooting.md#exit-codes) mean.
 """
 
 

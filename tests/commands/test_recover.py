@@ -21,7 +21,7 @@ from bankd.types import ClusterId, DirectoryId, NodeId
 from tests.offline.directories import compacted, small_history
 from tests.offline.directories import make as fill
 from tests.offline.test_restore import MEMBERS, config_of
-from tests.test_operations import cluster
+from tests.test_troubleshooting import cluster
 
 N3 = NodeId("n3")
 LEADER = cluster(wiped=False)[0]

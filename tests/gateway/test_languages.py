@@ -1,4 +1,4 @@
-"""The programs in docs/languages.md: made with the commands of the page, and run against a bank."""
+"""The programs in clients/: made with the commands of docs/grpc.md, and run against a bank."""
 
 import os
 import re
@@ -16,10 +16,10 @@ from tests.gateway.harness.threaded import GatewayThread
 from tests.gateway.node_js import ROOT
 from tests.requirements import lacks
 
-PAGE = ROOT / "docs" / "languages.md"
+PAGE = ROOT / "docs" / "grpc.md"
 BUILD_SECONDS_MAX = 600  # of a compiler that has compiled nothing before, on a busy machine
 RUN_SECONDS_MAX = 120
-FILES = ("go/pay.go", "java/Pay.java", "rust/Cargo.toml", "rust/build.rs", "rust/src/main.rs")
+FILES = ("go/pay.go", "java/Pay.java", "rust/src/main.rs")
 
 GO_LIBRARIES = "/usr/share/gocode"  # Debian's: its Go finds them without modules
 # By name: with every library of the folder, Java takes seconds to start.
@@ -182,7 +182,7 @@ def test_program_says_perhaps_paid_if_it_is_interrupted_after_it_sent_the_bill(p
     assert printed.startswith("perhaps paid: run this again with the same id: ")
 
 
-def test_page_has_the_programs_that_are_tested():
+def test_page_links_the_programs_that_are_tested():
     page = PAGE.read_text()
-    missing = [file for file in FILES if f"\n{(ROOT / 'clients' / file).read_text()}```" not in page]
+    missing = [file for file in FILES if f"](../clients/{file})" not in page]
     assert missing == []

@@ -1,4 +1,4 @@
-"""docs/data-directory.md shows what the commands print."""
+"""docs/backup-and-recovery.md shows what the commands print."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from tests.offline.directories import compacted, make, small_history
 from tests.offline.test_snapshots import NEWER
 from tests.offline.test_verify import NAMES, flip, zeroed
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "data-directory.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "backup-and-recovery.md"
 
 
 def test_every_output_on_the_page_is_what_is_printed(tmp_path, monkeypatch, capsys):
@@ -30,5 +30,7 @@ def test_every_output_on_the_page_is_what_is_printed(tmp_path, monkeypatch, caps
     rows = said("inspect", "wal", "data/n1", "--from", "4", "--to", "4", "-o", "json")
     flip(bank / "wal" / NAMES[1], 560 * 8 + 2)
     zeroed(bank / "wal" / NAMES[2], 2 * SECTOR_BYTES + 511, 3 * SECTOR_BYTES)
-    outputs = re.findall(r"^```text\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    outputs = re.findall(
+        r"^```text\n(.*?)^```", PAGE.read_text().partition("\n## Is it sound?")[2], re.DOTALL | re.MULTILINE
+    )
     assert outputs == [sound, in_snapshots, said("verify", "data/n1"), *shown, rows]

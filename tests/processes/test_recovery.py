@@ -1,4 +1,4 @@
-"""Disks are lost, and an operator types what docs/recovery.md says. The page shows what that prints."""
+"""Disks are lost, and an operator types what docs/backup-and-recovery.md says. The page shows what that prints."""
 
 import os
 import re
@@ -22,8 +22,8 @@ from tests.processes.harness.waiting import GIVE_UP_S
 pytestmark = pytest.mark.processes
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = (ROOT / "docs" / "recovery.md").read_text()
-OUTPUTS = re.findall(r"^```text\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+PAGE = (ROOT / "docs" / "backup-and-recovery.md").read_text()
+OUTPUTS = re.findall(r"^```text\n(.*?)^```", PAGE.partition("\n## Lost disks\n")[2], re.DOTALL | re.MULTILINE)
 OLD_ID, NEW_ID = "7f3a9c2055d1e804", "91d02b6ce07f5a38"  # of the clusters on the page
 
 

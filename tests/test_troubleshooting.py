@@ -1,4 +1,4 @@
-"""What docs/operations.md shows and names is what the programs say."""
+"""What docs/troubleshooting.md shows and names is what the programs say."""
 
 import re
 import shutil
@@ -33,7 +33,7 @@ from tests.offline.test_restore import MEMBERS, config_of
 from tests.offline.test_verify import flip
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = (ROOT / "docs" / "operations.md").read_text()
+PAGE = (ROOT / "docs" / "troubleshooting.md").read_text()
 SOURCES = "\n".join(path.read_text() for top in ("bankd", "bankctl") for path in (ROOT / top).rglob("*.py"))
 
 
