@@ -31,6 +31,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.bundles import split_outcome
 from bankd.core.ledger.commands import (
     RowDetail,
     SubmitTransfers,
@@ -88,9 +89,8 @@ class TransferApplier:
         answers = self._decide(concatenate(batches))
         outcomes = bytes(answers.outcomes)
         self.trace.append(outcomes)
-        if len(batches) == 1:
-            return [TransfersDone(self.index, self.time_ns, outcomes, answers.details)]
-        return self._split(batches, outcomes, answers.details)
+        done = TransfersDone(self.index, self.time_ns, outcomes, answers.details)
+        return [done] if len(batches) == 1 else split_outcome(done, [len(batch.tx_ids) for batch in batches])
 
     def _decide(self, rows: SubmitTransfers) -> Answers:
         if rows_well_formed(rows):
@@ -170,18 +170,6 @@ class TransferApplier:
             self.trace += (b"references", _joined(rows.references))
         if rows.reverses:
             self.trace += (b"reverses", _joined(rows.reverses))
-
-    def _split(
-        self, batches: Sequence[SubmitTransfers], outcomes: bytes, details: dict[int, RowDetail]
-    ) -> list[TransfersDone]:
-        done: list[TransfersDone] = []
-        begin = 0
-        for batch in batches:
-            end = begin + len(batch.tx_ids)  # faster than `len(batch)`
-            own = {row - begin: details[row] for row in range(begin, end) if row in details} if details else {}
-            done.append(TransfersDone(self.index, self.time_ns, outcomes[begin:end], own))
-            begin = end
-        return done
 
 
 def _texts_by_row(column: Sequence[str]) -> dict[int, str]:

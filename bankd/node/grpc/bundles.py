@@ -16,14 +16,13 @@ from typing import Final
 import attrs
 from google.protobuf.message import DecodeError
 
+from bankd.core.ledger.bundles import SHARED_READ, join_transfers, split_outcome
 from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
 from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, TransferRequest
-from bankd.types import OPENING_ACCOUNT, AccountId, TransferStatus, TxId
-from bankd.wire.client_codec import decode_submit_transfers
-from bankd.wire.commands import submit_transfers_request
-from bankd.wire.frequent_calls import encode_latest_balance
+from bankd.types import AccountId, Linearizable, TransferStatus, TxId
+from bankd.wire.client_codec import decode_submit_transfers, encode_get_balance, encode_submit_transfers
 from bankd.wire.methods import Method
 from bankd.wire.requests import Write
 from bankd.wire.responses import encode_balance, encode_response
@@ -36,7 +35,7 @@ BALANCES_WAITING_MAX: Final = 512
 
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", "memo", "reference", "reverses")
 _ACCOUNT: Final = attrgetter("account.id")
-_ANY_BALANCE: Final = encode_latest_balance(OPENING_ACCOUNT)  # every bank has this account
+_ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
 
 Part = bytes | Refusal | None  # the answer to one call. None: it has had no effect, and must ask alone
 
@@ -59,20 +58,15 @@ def make_bundle(method: Method, bodies: Sequence[bytes], replica: Replica) -> Bu
         return None
 
 
-def split_refusal(refusal: Refusal, calls: int) -> list[Part]:
-    """Pass a refusal to every call if they are tried again after it. Any other may concern only one of them."""
-    return [refusal if refusal.retryable or refusal.reason == "OUTCOME_UNKNOWN" else None] * calls
-
-
 def _of_transfers(bodies: Sequence[bytes]) -> Bundle | None:
     requests = list(map(TransferRequest.FromString, bodies))
     has = list(map(_is_all_known, requests))
     rows = list(map(_ROW, compress(requests, has)))
     if not rows:
         return None
-    columns = list(zip(*rows, strict=True))
-    batch = submit_transfers_request(*[column if any(column) else () for column in columns])
-    return Bundle(has, Method.SUBMIT_TRANSFERS, batch.SerializeToString(), partial(_outcomes, columns[0]))
+    batch = join_transfers(rows)
+    body = encode_submit_transfers(*batch.columns)
+    return Bundle(has, Method.SUBMIT_TRANSFERS, body, partial(_outcomes, batch.tx_ids))
 
 
 def _is_all_known(request: TransferRequest) -> bool:
@@ -83,22 +77,14 @@ def _is_all_known(request: TransferRequest) -> bool:
 
 def _outcomes(tx_ids: Sequence[TxId], body: bytes) -> list[Part]:
     done = decode_submit_transfers(body, len(tx_ids))
-    paid = None  # the usual answer is the same for all rows
-    parts: list[Part] = []
-    for row, outcome in enumerate(done.outcomes):
-        if outcome == TransferStatus.COMMITTED_OK and row not in done.details:
-            parts.append(paid := paid or _answer_to(row, tx_ids[row], done))
-        else:
-            parts.append(_answer_to(row, tx_ids[row], done))
-    return parts
+    if not done.details and done.outcomes.count(TransferStatus.COMMITTED_OK) == len(tx_ids):
+        return [_answer_to(tx_ids[0], done)] * len(tx_ids)  # the usual case: all rows get the same bytes
+    return list(map(_answer_to, tx_ids, split_outcome(done, [1] * len(tx_ids))))
 
 
-def _answer_to(row: int, tx_id: TxId, done: TransfersDone) -> bytes | Refusal:
-    """As if the row had been a call. Of that, a refusal names only the id."""
-    request = Write(Method.TRANSFER, SubmitTransfers((tx_id,), (), (), ()), b"")
-    details = {0: done.details[row]} if row in done.details else {}
-    alone = TransfersDone(done.index, done.time_ns, done.outcomes[row : row + 1], details)
-    return encode_response(Method.TRANSFER, request, alone)
+def _answer_to(tx_id: TxId, done: TransfersDone) -> bytes | Refusal:
+    """Encode the outcome of one row as the answer to a Transfer call. A refusal names only the id of its request."""
+    return encode_response(Method.TRANSFER, Write(Method.TRANSFER, SubmitTransfers((tx_id,), (), (), ()), b""), done)
 
 
 def _of_balances(bodies: Sequence[bytes], replica: Replica) -> Bundle | None:

@@ -10,11 +10,12 @@ from typing import Final
 
 import trio
 
+from bankd.core.ledger.bundles import split_refusal
 from bankd.core.replica import refusals
 from bankd.errors import ProtocolError, Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.driver.node import Node
-from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle, split_refusal
+from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bundle
 from bankd.node.grpc.call import Call
 from bankd.node.io.sender import FrameSender
 from bankd.node.io.transport import Transport
