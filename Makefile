@@ -130,7 +130,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md again, and 
 	$(PY) -m bench --tls --rounds 2 --page docs/performance.md
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
-# A seed that fails becomes a test: docs/simulator.md, "Keep a regression".
+# A seed that fails becomes a test: docs/testing.md, "Keep a regression".
 campaign: $(STAMP)  ## run fresh seeds until SEEDS=1000 or HOURS=2 are over; FROM=seed; MESH=1: meshes; IN_PROCESS=1: nodes and clients in one process
 	$(if $(IN_PROCESS),$(PY) -m tests.in_process $(or $(FROM),$$(date +%s)) $(or $(SEEDS),100),.venv/bin/bankd sim \
 		$(if $(MESH),--mesh) $(if $(FROM),--from $(FROM)) $(if $(SEEDS),--count $(SEEDS)) $(if $(HOURS),--hours $(HOURS)))

@@ -95,7 +95,7 @@ def understand(line):
 
 
 def test_the_plan_with_every_kind_of_line_is_one_that_is_tested():
-    assert blocks(ROOT / "docs" / "simulator.md", "text")[-1] == EVERY_LINE
+    assert blocks(ROOT / "docs" / "testing.md", "text")[-1] == EVERY_LINE
 
 
 def test_python_of_the_readme_runs_as_it_stands(capsys):
@@ -185,8 +185,8 @@ def test_faults_are_numbered_without_gap_or_duplicate():
     assert len({fault.id for fault in FAULTS}) == len(FAULTS)
 
 
-def test_the_reliability_page_counts_faults_and_planted_bugs_right():
-    page = (ROOT / "docs" / "reliability.md").read_text()
+def test_the_testing_page_counts_faults_and_planted_bugs_right():
+    page = (ROOT / "docs" / "testing.md").read_text()
     bugs = re.findall(r"^\| `[a-z-]+` \|", BUGS_PAGE.read_text(), re.MULTILINE)
     assert re.search(r"^\| known faults .*?\| (\d+)", page, re.MULTILINE)[1] == str(len(FAULTS))
     assert re.search(r"^\| planted bugs.*?\| (\d+)", page, re.MULTILINE)[1] == str(len(bugs))
@@ -221,7 +221,7 @@ def test_every_fault_that_is_cited_has_its_entry():
 
 
 def test_every_promise_that_is_cited_stands_in_the_contract():
-    known = set(re.findall(r"^\| ([A-Z]\d+) \|", (ROOT / "docs" / "contract.md").read_text(), re.MULTILINE))
+    known = set(re.findall(r"^\| ([A-Z]\d+) \|", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE))
     assert len(known) > 25
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
 

@@ -1,4 +1,4 @@
-"""Imports run downward only, and the pure layers stay pure (docs/overview.md).
+"""Imports run downward only, and the pure layers stay pure (docs/architecture.md).
 
 The table says, per unit of bankd (a module or a package right below it), what else of bankd it may
 import; standard and third-party modules are free, except in the pure units. "Same log, same balances"

@@ -1,7 +1,7 @@
 """Run the gateway process: open its ports, serve until told to stop, drain, exit.
 
 A call is never cut off without an answer of ours: the caller's gRPC library would report a bare UNAVAILABLE
-or CANCELLED, which many programs take for "not done" (docs/contract.md, K11).
+or CANCELLED, which many programs take for "not done" (docs/guarantees.md, K11).
 
 Shutdown, in order:
 1. The health turns NOT_SERVING. For `gateway.drain_delay` everything else goes on, so that load balancers notice.

@@ -1,4 +1,4 @@
-"""What docs/contract.md decides about requests that its table (test_contract.py) cannot hold: K5, K12, K16."""
+"""What docs/guarantees.md decides about requests that its table (test_contract.py) cannot hold: K5, K12, K16."""
 
 import grpc
 import pytest

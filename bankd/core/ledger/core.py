@@ -23,7 +23,7 @@ contains, and nothing is raised.
 The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then `forget` step by step). Nothing else
 changes: where the ledger may need one of them, it says so instead of answering (`RowsWanted`, `PageWanted`), and has changed nothing.
 
-Invariants: M1 to M3 of docs/contract.md, and `applied_index` takes every log index once, in order.
+Invariants: M1 to M3 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,6 +1,6 @@
 """A replica: Raft orders the commands, the ledger applies them, and every caller gets an answer.
 
-The driver passes in events with `step`, then calls `ready()` once and carries out the effects (docs/overview.md). All
+The driver passes in events with `step`, then calls `ready()` once and carries out the effects (docs/architecture.md). All
 writes that wait become **one** log entry. Committed entries are applied immediately, in log order.
 
 Rules:

@@ -1,4 +1,4 @@
-"""The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/contract.md). And what checkers report.
+"""The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/guarantees.md). And what checkers report.
 
 A decision is a row with its answer: a transfer, an opening (a payment from `@opening` to an account that does not exist yet), or a
 read of a balance. Decisions are plain tuples, because a history has millions of them.

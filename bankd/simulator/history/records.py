@@ -24,7 +24,7 @@ Which index an answer of the product carries, and where it is recorded:
 | `AccountCreated`, `CreateAccountResponse` | None | `Opened.decided`: its index |
 | reads | the index of the state | `OutcomeFound.decided`: where the transfer was decided |
 
-How they look as JSON is `json_lines.py`. docs/checkers.md shows an example of each.
+How they look as JSON is `json_lines.py`. docs/testing.md shows an example of each.
 """
 
 from collections.abc import Mapping

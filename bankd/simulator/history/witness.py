@@ -24,7 +24,7 @@ DRIFT_PPM_MAX: Final = 1_000  # of a node's clock against the history's: ten tim
 
 
 def check(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> list[Finding]:
-    """What is wrong with this history; finding nothing proves no more than docs/checkers.md says."""
+    """What is wrong with this history; finding nothing proves no more than docs/testing.md says."""
     return list(examine(records, drift_ppm_max=drift_ppm_max).findings)
 
 

@@ -1,7 +1,7 @@
 """`bankd sim` as a real program with a planted bug: its exit code and its files do not depend on who reads stdout, and the page quotes it.
 
 After a change that is meant to change the output: SIMULATOR_PAGE_REWRITE=1 pytest tests/simulator/campaign/test_output.py, and read the
-diff, because docs/simulator.md walks through the report in words.
+diff, because docs/testing.md walks through the report in words.
 """
 
 import os
@@ -15,7 +15,7 @@ import pytest
 from bankd.simulator.world.plans.text import loads
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGE = ROOT / "docs" / "simulator.md"
+PAGE = ROOT / "docs" / "testing.md"
 HEAD_LINES = 3
 FIRST_FAULT = "   8.000000"
 OF_THE_MACHINE = re.compile(r" in [\d.]+ s on|[\d.]+ seeds/s|\(\d+ s a second\)")

@@ -185,8 +185,8 @@ def test_a_history_of_no_call_is_refused(lines: list[str | bytes]) -> None:
 
 
 def test_the_lines_in_the_docs_are_a_right_history() -> None:
-    page = (Path(__file__).parents[3] / "docs" / "checkers.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "testing.md").read_text()
     lines = page.partition("```json\n")[2].partition("```")[0].splitlines()
-    records = list(read_history(lines, "checkers.md"))
+    records = list(read_history(lines, "testing.md"))
     assert [line_of(record) for record in records] == lines
     assert check(records) == []

@@ -3,7 +3,7 @@
 Swarm testing (Groce et al., "Swarm Testing", ISSTA 2012): runs that leave out most kinds of faults and have many of the others find more than runs with
 all of them. So each kind of fault is on or off, each range is drawn from a few very different ones, and durations are multiples of the election timeout.
 
-The product promises to survive everything that is drawn (docs/reliability.md). Disks are damaged (`draw_damage`), and nodes stay down, in one minority of a
+The product promises to survive everything that is drawn (docs/guarantees.md). Disks are damaged (`draw_damage`), and nodes stay down, in one minority of a
 run. Older copies and empty directories are drawn only where the other nodes can detect them: they have met the node in a start that its directory does
 not know (D09, D10).
 

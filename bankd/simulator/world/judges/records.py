@@ -25,7 +25,7 @@ SNAPSHOTS_KEPT: Final = 2  # by every node; entries that fewer snapshots cover m
 class Violation(Exception):
     """An invariant does not hold. It ends the run.
 
-    `invariant` is its id in docs/contract.md. `node` is None if the violation concerns no single node. `at_ns`, the simulated
+    `invariant` is its id in docs/guarantees.md. `node` is None if the violation concerns no single node. `at_ns`, the simulated
     time, is set where the run ends.
     """
 

@@ -25,7 +25,7 @@ from bankd.types import NodeId
 from bankd.wire.entries import decode_batch
 
 S: Final = 1_000_000_000
-AGREE_NS: Final = 2 * S  # as in docs/contract.md
+AGREE_NS: Final = 2 * S  # as in docs/guarantees.md
 NEAR_NS: Final = 2 * AGREE_NS + S  # of an entry to the majority's clocks, beside a round trip
 REMEMBERED_NS: Final = 10 * S  # how long a node goes by a reading
 HEARD_NS: Final = 5 * S  # a node certainly goes by a response to a request of this age

@@ -527,7 +527,7 @@ export const TransferStatusSchema: GenEnum<TransferStatus> = /*@__PURE__*/
   enumDesc(file_bankd_pb_bank, 0);
 
 /**
- * How fresh a read must be; see docs/contract.md.
+ * How fresh a read must be; see docs/guarantees.md.
  *
  * @generated from enum bank.v1.ReadMode
  */
