@@ -14,7 +14,7 @@ from typing import ClassVar
 
 import attrs
 
-from bankd.json_result import Json, JsonResult
+from bankd.json_result import Json, json_result
 
 
 @unique
@@ -69,7 +69,8 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
     return kind.__new__(kind, *args)
 
 
-class BankError(Exception, JsonResult):
+@json_result
+class BankError(Exception):
     """A call failed. Raised by the clients; `code` and `reason` are for programs."""
 
     __reduce__ = _reduce

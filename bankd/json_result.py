@@ -4,48 +4,50 @@ FastAPI calls `dict()` on a value that it does not know. If a route has a return
 schema of that type instead. Both get what `to_dict` returns.
 """
 
-from collections.abc import Iterable
 from enum import Enum
 from operator import methodcaller
-from typing import Any
+from typing import Any, TypeVar
 
 import attrs
 
 Json = dict[str, object]
+_Class = TypeVar("_Class", bound=type)
 
 
-class JsonResult:
-    """A result that a web handler can return as it is."""
+def json_result(cls: _Class) -> _Class:
+    """Add the methods that let a web handler return an instance as it is. A class keeps its own `to_dict`.
 
-    __slots__ = ()
-    __iter__ = None  # otherwise Python would iterate with `__getitem__`, and `for x in page` would raise KeyError
+    This is a decorator because the base classes of a public class are part of the released interface.
+    """
+    methods: dict[str, object] = {
+        "to_dict": getattr(cls, "to_dict", _to_dict),
+        "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
+        "__getitem__": lambda self, key: self.to_dict()[key],
+        "__iter__": None,  # otherwise Python would iterate with `__getitem__`, and `for x in page` would raise KeyError
+        "__get_pydantic_core_schema__": classmethod(_core_schema),
+        "__get_pydantic_json_schema__": classmethod(_json_schema),
+    }
+    for name, method in methods.items():
+        setattr(cls, name, method)
+    return cls
 
-    def to_dict(self) -> Json:
-        """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None."""
-        values = attrs.asdict(self, recurse=False)  # type: ignore[arg-type]  # other classes override this method
-        return {name: _to_json(value) for name, value in values.items() if value is not None}
 
-    def keys(self) -> Iterable[str]:
-        """Return the keys of `to_dict`. With `__getitem__` this makes `dict(result)` work."""
-        return self.to_dict().keys()
+def _core_schema(cls: type, _source: object, _handler: object) -> dict[str, Any]:
+    as_json = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
+    return {"type": "is-instance", "cls": cls, "serialization": as_json}
 
-    def __getitem__(self, key: str) -> object:
-        return self.to_dict()[key]
 
-    @classmethod
-    def __get_pydantic_core_schema__(cls, _source: object, _handler: object) -> dict[str, Any]:
-        as_json = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
-        return {"type": "is-instance", "cls": cls, "serialization": as_json}
+def _json_schema(cls: type, _schema: object, _handler: object) -> dict[str, Any]:
+    return {"type": "object", "title": cls.__name__}
 
-    @classmethod
-    def __get_pydantic_json_schema__(cls, _schema: object, _handler: object) -> dict[str, Any]:
-        return {"type": "object", "title": cls.__name__}
+
+def _to_dict(self: Any) -> Json:
+    """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None."""
+    return {name: _to_json(value) for name, value in attrs.asdict(self, recurse=False).items() if value is not None}
 
 
 def _to_json(value: object) -> object:
     match value:
-        case JsonResult():
-            return value.to_dict()
         case tuple() | list():
             return [_to_json(one) for one in value]
         case bytes():
@@ -55,4 +57,4 @@ def _to_json(value: object) -> object:
         case int() if not isinstance(value, bool):
             return str(value)
         case _:
-            return value
+            return value.to_dict() if hasattr(value, "to_dict") else value

@@ -4,12 +4,13 @@ from enum import StrEnum, unique
 
 import attrs
 
-from bankd.json_result import JsonResult
+from bankd.json_result import json_result
 from bankd.types import ClusterId, Incarnation, LogIndex, NodeId, Term
 
 
+@json_result
 @attrs.frozen
-class MemberStatus(JsonResult):
+class MemberStatus:
     """A member as one node sees it. `match_index` is 0 unless that node leads."""
 
     node_id: NodeId
@@ -26,8 +27,9 @@ class MemberStatus(JsonResult):
     change: str = ""  # arriving, leaving: its vote begins or ends with a change that is not finished
 
 
+@json_result
 @attrs.frozen
-class MeshMember(JsonResult):
+class MeshMember:
     """A node as another one knows it by gossip."""
 
     node_id: NodeId
@@ -45,8 +47,9 @@ class MeshMember(JsonResult):
     labels: tuple[tuple[str, str], ...] = ()
 
 
+@json_result
 @attrs.frozen
-class MeshStatus(JsonResult):
+class MeshStatus:
     """All that one node knows by gossip, itself included, and the members of which it knows nothing; sorted by id."""
 
     node_id: NodeId  # who says so
@@ -63,8 +66,9 @@ class AuthMode(StrEnum):
     REQUIRED = "required"  # nothing
 
 
+@json_result
 @attrs.frozen
-class SecurityStatus(JsonResult):
+class SecurityStatus:
     """What one node accepts, and which of its connections are not encrypted."""
 
     tls_mode: str  # off, accept, dial, require
@@ -74,8 +78,9 @@ class SecurityStatus(JsonResult):
     plaintext_clients: int
 
 
+@json_result
 @attrs.frozen
-class Shortage(JsonResult):
+class Shortage:
     """What a node is running out of."""
 
     resource: str  # disk, memory, connections, history
@@ -93,8 +98,9 @@ class ClockVerdict(StrEnum):
     UNCHECKED = "unchecked"  # too few voters tell their clocks, so the node uses its own
 
 
+@json_result
 @attrs.frozen
-class ClockStatus(JsonResult):
+class ClockStatus:
     """What a node has found out about its wall clock, and about the time of the log."""
 
     verdict: str  # a ClockVerdict, or one of a later version
@@ -102,8 +108,9 @@ class ClockStatus(JsonResult):
     log_ahead_ms: int | None = None  # how far the last entry is ahead of that time; 0: less than 10 s; None: unknown
 
 
+@json_result
 @attrs.frozen
-class NodeStatus(JsonResult):
+class NodeStatus:
     cluster: str
     cluster_id: ClusterId
     node_id: NodeId
@@ -146,8 +153,9 @@ class NodeStatus(JsonResult):
     clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
 
 
+@json_result
 @attrs.frozen
-class DigestReport(JsonResult):
+class DigestReport:
     """The state digest right after `index`, and the sum of all balances when answered."""
 
     index: LogIndex
@@ -155,14 +163,16 @@ class DigestReport(JsonResult):
     imbalance: int
 
 
+@json_result
 @attrs.frozen
-class LeadershipMoved(JsonResult):
+class LeadershipMoved:
     leader_id: NodeId
     term: Term
 
 
+@json_result
 @attrs.frozen
-class Newcomer(JsonResult):
+class Newcomer:
     """A node that is to be a member. `address` and `identity` are ignored for one that is a member already."""
 
     node_id: NodeId
@@ -172,8 +182,9 @@ class Newcomer(JsonResult):
     cluster_version_max: int = 0  # the newest cluster version that its program reads; 0: not known
 
 
+@json_result
 @attrs.frozen
-class MembershipReport(JsonResult):
+class MembershipReport:
     """How far a change of the members has come: who votes, who learns, and which node it waits for. Until it `is_done` it has to be
     asked for again; of a change that was only tried: who would be members."""
 
@@ -189,16 +200,18 @@ class MembershipReport(JsonResult):
     snapshot_received_bytes: int = 0  # how much of that it has
 
 
+@json_result
 @attrs.frozen
-class ClusterVersion(JsonResult):
+class ClusterVersion:
     """The cluster version, and the log index of the configuration that has it."""
 
     version: int
     index: LogIndex
 
 
+@json_result
 @attrs.frozen
-class SnapshotTaken(JsonResult):
+class SnapshotTaken:
     """A snapshot of one node's state after the entry at `index`, whose term was `term`; durable on that node.
 
     Equal `content_id`: equal bytes.
@@ -211,8 +224,9 @@ class SnapshotTaken(JsonResult):
     taken_ms: int = 0  # how long taking it took, milliseconds; 0: unknown
 
 
+@json_result
 @attrs.frozen
-class SnapshotPart(JsonResult):
+class SnapshotPart:
     """Raw bytes of a snapshot's file from `offset` on, not verified; none only at its end."""
 
     index: LogIndex

@@ -110,8 +110,8 @@ class Linearizable:
 
 
 @attrs.frozen
-class Lease(Linearizable):
-    """Allows a leader to answer by itself, under a bound on clock drift. Nodes trust no clock, and answer it as `Linearizable`."""
+class Lease:
+    """The leader may answer alone, if clock drift is bounded. Nodes trust no clock, so the read is linearizable."""
 
 
 @attrs.frozen

@@ -29,7 +29,7 @@ from bankd.client.results import (
 from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import AccountNotFound
-from bankd.types import LINEARIZABLE, AccountId, AtLeast, Linearizable, LogIndex, ReadMode, TransferStatus
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, Lease, Linearizable, LogIndex, ReadMode, TransferStatus
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -119,7 +119,7 @@ class BankOperations(Client, Protocol):
             at_index = whole("at_index", at_index)
             if not 0 < at_index < 2**64:
                 raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
-            mode = mode if isinstance(mode, Linearizable) else AtLeast(LogIndex(at_index))
+            mode = mode if isinstance(mode, Linearizable | Lease) else AtLeast(LogIndex(at_index))
         return await _run(self, calls.list_accounts(after, limit, system, mode, at_index or 0), timeout_s)
 
     async def list_transfers(

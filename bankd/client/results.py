@@ -9,13 +9,15 @@ FastAPI returns a result in that shape by itself (bankd/json_result.py).
 """
 
 import time
-from typing import Any
+from typing import Any, TypeVar
 
 import attrs
 
 from bankd.errors import BankError, TransferRefused
-from bankd.json_result import Json, JsonResult
-from bankd.types import AtLeast, Bounded, Linearizable, ReadMode, TransferStatus
+from bankd.json_result import Json, json_result
+from bankd.types import AtLeast, Bounded, ReadMode, Stale, TransferStatus
+
+_Class = TypeVar("_Class", bound=type)
 
 
 def rfc3339(time_ns: int) -> str:
@@ -39,17 +41,15 @@ def _known(fields: Json) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-class _Result(JsonResult):
-    """A pickle of an older version lacks the newer fields. They get their defaults."""
+def _result(cls: _Class) -> _Class:
+    """Let a web handler return the class, and let it load older pickles, whose missing fields get their defaults."""
 
-    __slots__ = ()
-
-    def __getstate__(self) -> dict[str, Any]:
-        return attrs.asdict(self, recurse=False)  # type: ignore[arg-type]
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        for field in attrs.fields(type(self)):  # type: ignore[arg-type]
+    def set_state(self: Any, state: dict[str, Any]) -> None:
+        for field in attrs.fields(type(self)):
             object.__setattr__(self, field.name, state.get(field.name, field.default))
+
+    cls.__setstate__ = set_state  # type: ignore[attr-defined]
+    return json_result(cls)
 
 
 def _beyond_status(error: BankError | None) -> str | None:
@@ -57,8 +57,9 @@ def _beyond_status(error: BankError | None) -> str | None:
     return None if error is None or isinstance(error, TransferRefused) else error.reason
 
 
-@attrs.frozen(getstate_setstate=False)
-class Account(_Result):
+@_result
+@attrs.frozen
+class Account:
     """An account as of `index`.
 
     `create_account` answers with the account as it was opened: the balance is the opening one, and
@@ -89,8 +90,9 @@ class Account(_Result):
         )
 
 
-@attrs.frozen(getstate_setstate=False)
-class Balance(_Result):
+@_result
+@attrs.frozen
+class Balance:
     """A balance as of `index`; `age_ms` says how old that may be, for the read modes `Bounded` and `Stale`.
 
     `provisional` says that `get_balance_at` was asked for a time in the future: this is the balance now, and it may change.
@@ -111,14 +113,15 @@ class Balance(_Result):
                 "balance": str(self.balance),
                 "index": str(self.index),
                 "read": read_name(self.read),
-                "age_ms": None if isinstance(self.read, Linearizable | AtLeast) else str(self.age_ms),
+                "age_ms": str(self.age_ms) if isinstance(self.read, Bounded | Stale) else None,
                 "provisional": self.provisional or None,
             }
         )
 
 
-@attrs.frozen(getstate_setstate=False)
-class Transfer(_Result):
+@_result
+@attrs.frozen
+class Transfer:
     """The outcome of one transfer.
 
     `index` and `time_ns` are those of the log entry that decided it first, on a retry as well.
@@ -195,8 +198,9 @@ def new_transfer(*fields: Any) -> Transfer:
     return transfer
 
 
-@attrs.frozen(getstate_setstate=False)
-class Change(_Result):
+@_result
+@attrs.frozen
+class Change:
     """What changed the bank: an account that was opened, or a transfer that was decided, also one that was refused.
 
     `position` is right behind it: a watch that begins `after` it goes on with the next change. Positions mean the same on every node, for ever.
@@ -227,8 +231,9 @@ class Change(_Result):
         )
 
 
-@attrs.frozen(getstate_setstate=False)
-class TransferRequest(_Result):
+@_result
+@attrs.frozen
+class TransferRequest:
     """One intended transfer. Without a `tx_id` the client makes one and keeps it over every retry."""
 
     source: str
@@ -240,8 +245,9 @@ class TransferRequest(_Result):
     reverses: str = ""  # the id of the transfer whose money this one returns; `source` is its target
 
 
-@attrs.frozen(getstate_setstate=False)
-class AccountsPage(_Result):
+@_result
+@attrs.frozen
+class AccountsPage:
     """Accounts in byte order of their ids; `more` says that another page follows, whose `after` is `next_after`.
 
     A page that was asked for with `at_index` may be short, or even empty, although others follow.
@@ -260,8 +266,9 @@ class AccountsPage(_Result):
         return _known({**page, "next_after": self.next_after or None})
 
 
-@attrs.frozen(getstate_setstate=False)
-class TransfersPage(_Result):
+@_result
+@attrs.frozen
+class TransfersPage:
     """Recorded transfers as of `index`. A page may be empty: others follow as long as there is a `next_page_token`.
 
     `balance` is what the account held where the first page begins: before its first transfer if the oldest come first, otherwise after it.
@@ -287,8 +294,9 @@ class TransfersPage(_Result):
         )
 
 
-@attrs.frozen(getstate_setstate=False)
-class ChangesPage(_Result):
+@_result
+@attrs.frozen
+class ChangesPage:
     """Changes in log order. `position` is behind the last one, or, if there are no more yet, behind all that was looked at.
 
     With `more` the next page can be read at once. This one may be empty nevertheless.

@@ -165,9 +165,7 @@ def without_repeats(body: bytes) -> bytes:
 
 def encode_read_mode(mode: ReadMode) -> bank_pb2.ReadOptions:
     match mode:
-        case Lease():
-            return bank_pb2.ReadOptions(mode=bank_pb2.LEASE)
-        case Linearizable():
+        case Linearizable() | Lease():  # nodes up to 0.2.0 refuse LEASE, and later ones treat it as LINEARIZABLE
             return bank_pb2.ReadOptions()
         case Bounded(max_age_ms=max_age_ms):
             return bank_pb2.ReadOptions(mode=bank_pb2.BOUNDED, max_age_ms=max_age_ms)

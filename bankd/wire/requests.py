@@ -47,7 +47,6 @@ from bankd.types import (
     AccountId,
     AtLeast,
     Bounded,
-    Lease,
     Linearizable,
     LogIndex,
     NodeId,
@@ -238,10 +237,8 @@ def _too_much_unknown() -> Refusal:
 def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
     """Raises ProtocolError: a mode of a newer protocol. Guessing one could promise more than it gives."""
     match options.mode:
-        case bank_pb2.LINEARIZABLE:
+        case bank_pb2.LINEARIZABLE | bank_pb2.LEASE:  # a quorum gives what a lease promises, and needs no clock
             return LINEARIZABLE
-        case bank_pb2.LEASE:
-            return Lease()
         case bank_pb2.BOUNDED:
             return Bounded(options.max_age_ms)
         case bank_pb2.AT_LEAST:

@@ -17,6 +17,7 @@ from bankd.client import (
     Bounded,
     Change,
     ChangesPage,
+    Lease,
     Stale,
     Transfer,
     TransfersPage,
@@ -79,6 +80,7 @@ def test_refused_transfer_says_why():
     ("read", "told"),
     [
         (LINEARIZABLE, {"read": "linearizable"}),
+        (Lease(), {"read": "lease"}),
         (AtLeast(LogIndex(3)), {"read": "at-least"}),
         (Bounded(100), {"read": "bounded", "age_ms": "12"}),
         (Stale(), {"read": "stale", "age_ms": "12"}),
@@ -125,6 +127,11 @@ def test_result_gives_its_json_in_both_ways_in_which_fastapi_asks(result):
     assert schema["serialization"]["function"](result) == result.to_dict()
     with pytest.raises(TypeError, match="not iterable"):
         list(result)
+
+
+@pytest.mark.parametrize("kind", [Account, DigestReport, Lease])
+def test_public_class_has_no_base_class_that_isinstance_or_match_would_notice(kind):
+    assert kind.__bases__ == (object,)
 
 
 def test_answers_about_the_cluster_have_numbers_as_text_and_bytes_in_hexadecimal(client):

@@ -45,7 +45,6 @@ from bankd.types import (
     ROW_MALFORMED,
     AtLeast,
     Bounded,
-    Lease,
     Stale,
     TransferStatus,
 )
@@ -63,9 +62,7 @@ text = st.text(st.characters(exclude_categories=["Cs"]), max_size=20)  # anythin
 ids = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=20)
 node_ids = st.sampled_from(["n1", "n2", "n3", "ñ4"])
 statuses = st.sampled_from([status for status in TransferStatus if status])
-read_modes = st.one_of(
-    st.just(LINEARIZABLE), st.just(Lease()), st.just(Stale()), st.builds(Bounded, u64), st.builds(AtLeast, u64)
-)
+read_modes = st.one_of(st.just(LINEARIZABLE), st.just(Stale()), st.builds(Bounded, u64), st.builds(AtLeast, u64))
 
 frames = st.builds(
     Frame, st.sampled_from(FrameKind), st.integers(0, 255), st.integers(0, 2**16 - 1), u32, u64, st.binary(max_size=60)

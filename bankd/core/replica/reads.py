@@ -30,7 +30,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
 from bankd.errors import Refusal
-from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
@@ -101,7 +101,7 @@ class Reads:
     def needs_round(self, mode: ReadMode, now_ns: int) -> bool:
         """Return whether a read of this kind would have to ask the leader now."""
         match mode:
-            case Linearizable():
+            case Linearizable() | Lease():
                 return True
             case Bounded(max_age_ms=max_age_ms):
                 return not self.is_within(max_age_ms, now_ns)

@@ -32,6 +32,7 @@ from bankd.types import (
     OPENING_ACCOUNT,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
+    Lease,
     Linearizable,
     TransferStatus,
 )
@@ -121,7 +122,9 @@ def _call(number: int, record: Record) -> Call | None:
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
-    if isinstance(operation, Balance | OutcomeOf) and (result is None or not isinstance(operation.mode, Linearizable)):
+    if isinstance(operation, Balance | OutcomeOf) and (
+        result is None or not isinstance(operation.mode, Linearizable | Lease)
+    ):
         return None
     if isinstance(operation, Move) and isinstance(result, Moved) and ROW_MALFORMED in result.statuses:
         operation, result = _well_formed(operation, result)
