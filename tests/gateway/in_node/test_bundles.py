@@ -14,7 +14,7 @@ from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from tests.gateway.harness.calls import transfer_request
-from tests.gateway.in_node.test_calls import OPEN, balance_of, callers_of
+from tests.gateway.in_node.callers import OPEN, balance_of, callers_of, callers_that_lose_their_leader
 from tests.node.scenarios import in_world
 
 UNKNOWN_FIELD = b"\xf8\x01\x07"
@@ -161,18 +161,9 @@ async def test_id_conflict_in_a_bundle_needs_no_second_commit(world):  # K3
 
 @in_world()
 async def test_bundle_under_way_when_the_leader_ends_succeeds_once_and_is_no_repeat(world):  # K11, M3
-    await world.start()
-    leader = await world.wait_leader()
-    followers = world.followers()
-    async with callers_of(world, followers[0]) as callers:
-        for follower in followers:
-            world.hosts[follower].committer.hang()
-        before = world.node(leader).replica.raft.last_index
+    async with callers_that_lose_their_leader(world) as (callers, end_leader):
         all_answers = begin_together(callers, Method.TRANSFER, [pay("t0", 60), pay("t1", 30)])
-        await world.wait_until(lambda: all(world.node(one).replica.raft.last_index > before for one in followers))
-        await world.crash(leader)
-        for follower in followers:
-            world.hosts[follower].committer.release()
+        await end_leader()
         paid = list(map(outcome, await answers_to(world, all_answers)))
         assert [(one.status, one.repeated) for one in paid] == [(bank_pb2.COMMITTED_OK, False)] * 2
         assert await balance_of(callers, "b") == 90

@@ -1,6 +1,5 @@
 """Calls of gRPC clients that a node makes itself: while it follows, while there is no leader, and when answers are lost."""
 
-from contextlib import asynccontextmanager
 from functools import partial
 
 import trio
@@ -21,54 +20,13 @@ from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from tests.gateway.harness.calls import transfer_request
+from tests.gateway.in_node.callers import OPEN, Callers, balance_of, callers_of, callers_that_lose_their_leader
 from tests.in_process.harness.world import Settings, config_of
 from tests.node.scenarios import in_world
 from tests.tracing.recorded import SERVER
 from tests.tracing.recorded import spans as spans
 
 PAY = transfer_request("a", "b", 60, "t").SerializeToString()
-OPEN = bank_pb2.CreateAccountRequest(account=bank_pb2.AccountId(id="c"), initial_balance=7).SerializeToString()
-
-
-class Callers:
-    """They call the node `node_id`."""
-
-    def __init__(self, world, node_id):
-        self._world = world
-        self.health = Health(world.hosts[node_id].config)
-        self.health.node = world.node(node_id)
-        self.calls = NodeCalls(self.health, lambda work: work())
-
-    def begin(self, method, body, timeout_s=60.0, **caller):
-        """Make a call. Returns where its answer will be, and what cancels it."""
-        answers = []
-        forget = self.calls.begin(method, body, timeout_s, answers.append, **caller)
-        self.calls.flush()
-        return answers, forget
-
-    async def ask(self, method, body, timeout_s=60.0, **caller):
-        answers, _ = self.begin(method, body, timeout_s, **caller)
-        await self._world.wait_until(lambda: answers, within_s=timeout_s + 1)
-        return answers[0]
-
-
-@asynccontextmanager
-async def callers_of(world, node_id):
-    """There is 100 on the account "a", and nothing on "b"."""
-    callers = Callers(world, node_id)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(callers.calls.run)
-        for account, balance in (("a", 100), ("b", 0)):
-            created = await callers.ask(Method.CREATE_ACCOUNT, codec.encode_create_account(account, balance, account))
-            assert codec.decode_create_account(created).success
-        yield callers
-        nursery.cancel_scope.cancel()
-
-
-async def balance_of(callers, account):
-    return codec.decode_get_balance(
-        await callers.ask(Method.GET_BALANCE, codec.encode_get_balance(account, LINEARIZABLE))
-    )[0]
 
 
 @in_world()
@@ -85,21 +43,10 @@ async def test_follower_forwards_writes_and_answers_reads(world):
 
 @in_world()
 async def test_call_under_way_when_the_leader_ends_succeeds_once_and_is_no_repeat(world):  # K11, M3
-    """Its first try takes effect, and the answer is lost."""
-    await world.start()
-    leader = await world.wait_leader()
-    followers = world.followers()
-    async with callers_of(world, followers[0]) as callers:
-        for follower in followers:
-            world.hosts[follower].committer.hang()
-        before = world.node(leader).replica.raft.last_index
+    async with callers_that_lose_their_leader(world) as (callers, end_leader):
         answers, _ = callers.begin(Method.TRANSFER, PAY)
         opened, _ = callers.begin(Method.CREATE_ACCOUNT, OPEN)
-        await world.wait_until(lambda: all(world.node(one).replica.raft.last_index > before for one in followers))
-        await world.crash(leader)
-        for follower in followers:
-            world.hosts[follower].committer.release()
-        await world.wait_leader(other_than=leader)
+        await end_leader()
         await world.wait_until(lambda: answers and opened)
         paid = bank_pb2.TransferResponse.FromString(answers[0])
         assert (paid.status, paid.repeated) == (bank_pb2.COMMITTED_OK, False)
