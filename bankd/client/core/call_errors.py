@@ -11,7 +11,7 @@ from os import strerror
 from socket import gaierror
 from typing import Final
 
-from bankd.client.core.pending import Request
+from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error
@@ -21,6 +21,8 @@ _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.N
 
 _ASK_AGAIN: Final = "outcome unknown, ask for its status with the same id"
 _WINSOCK_ERROR_MIN: Final = 10_000
+
+ErrorFor = Callable[[RetryState, str], BankError]  # makes the error of a call, given its tries and its id
 
 
 def describe(error: BaseException) -> str:
@@ -62,10 +64,10 @@ def outcome_unknown(idempotency_key: str, why: str) -> OutcomeUnknown:
     return OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata))
 
 
-def final_error(refusal: Refusal) -> Callable[[Request, str], BankError]:
+def final_error(refusal: Refusal) -> ErrorFor:
     """A call that is not tried again after `refusal`."""
 
-    def error_for(request: Request, idempotency_key: str) -> BankError:
+    def error_for(request: RetryState, idempotency_key: str) -> BankError:
         if request.outcome_unknown and refusal.code not in _DEFINITE:
             return outcome_unknown(idempotency_key, f"{_ASK_AGAIN}; last: {refusal.message}")
         return to_error(refusal)
@@ -73,7 +75,7 @@ def final_error(refusal: Refusal) -> Callable[[Request, str], BankError]:
     return error_for
 
 
-def deadline_error(request: Request | None, failure: Refusal | None, idempotency_key: str) -> BankError:
+def deadline_error(request: RetryState | None, failure: Refusal | None, idempotency_key: str) -> BankError:
     """The time ran out. `request` is None for a call that was still waiting for its turn."""
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"no answer in time: {_ASK_AGAIN}")
@@ -98,7 +100,7 @@ def unreachable(failure: Refusal | None) -> Refusal:
     return failure or Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "no endpoint could be reached", retryable=True)
 
 
-def closed_error(request: Request | None, idempotency_key: str) -> BankError:
+def closed_error(request: RetryState | None, idempotency_key: str) -> BankError:
     """The client was closed while the call waited, or before."""
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"the client was closed: {_ASK_AGAIN}")

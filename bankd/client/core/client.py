@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import attrs
 
 from bankd.client.core.call_errors import (
+    ErrorFor,
     closed_error,
     connection_error,
     deadline_error,
@@ -389,19 +390,16 @@ class ClientCore:
         request = connection.calls.get(call_id)
         if request is None:
             return
-        request.on_wire = False
-        request.refusal = refusal
-        unknown = refusal.reason == "OUTCOME_UNKNOWN"
-        request.in_doubt = request.in_doubt or (unknown and request.call.write)
+        can_succeed = request.refuse_try(refusal)
         if (rows_max := rows_after(refusal, request)) is not None:
             self._remove(connection, call_id, request)
             for part in self._coalescer.split(request, rows_max):
                 self._enqueue(part, now, delay_s=refusal.retry_after_ms / 1000)
             self._ensure_connection(now)
-        elif (refusal.retryable or unknown) and self._may_retry(request):
+        elif can_succeed and self._may_retry(request):
             del connection.calls[call_id]
             moved = self._connector.redirect(connection, refusal, request.tries, now)
-            wait_s = self._backoff.delay_s(request.tries, at_least_s=refusal.retry_after_ms / 1000)
+            wait_s = request.pause_s(self._backoff)
             self._enqueue(request, now, delay_s=0.0 if moved else wait_s)
             self._ensure_connection(now)
             self._connector.close_if_drained(connection)
@@ -434,11 +432,10 @@ class ClientCore:
         if self._has_cancelled:
             self._drop_abandoned()
         for request in self._connector.connection_lost(connection, failure):
-            if not request.on_wire:  # nothing of it was sent, so this does not count as a try
+            if not request.is_sent:  # nothing of it was sent, so this does not count as a try
                 self._enqueue(request, now, delay_s=0.0)
                 continue
-            request.in_doubt = request.in_doubt or (request.call.write and request.on_wire)
-            request.on_wire = False
+            request.lose_try()
             if self._may_retry(request):
                 wait_s = 0.0 if request.tries == 1 else self._backoff.delay_s(request.tries)
                 self._enqueue(request, now, delay_s=wait_s)
@@ -479,7 +476,7 @@ class ClientCore:
                     self._request_ended(request)
             self._connector.close_if_drained(connection)
 
-    def _fail(self, request: Request, error_for: Callable[[Request, str], BankError]) -> None:
+    def _fail(self, request: Request, error_for: ErrorFor) -> None:
         """End the wait of every caller of a request. Each gets its own exception, with its own id."""
         for pending in request.pendings:
             self._finish(pending, error_for(request, pending.idempotency_key))

@@ -151,7 +151,7 @@ class Connection:
 
     def sent(self, request: Request, call_id: int, now: float) -> None:
         """A call was sent at `now` by the driver itself."""
-        request.tries, request.on_wire = 1, True
+        request.begin_try()
         self._quiet_since, self._pinged_at = now, None
         self.calls[call_id] = request
 
@@ -176,8 +176,7 @@ class Connection:
             if request.refusal is not None or request.tries:  # since then some of its callers may have given up
                 # Only now: callers that gave up earlier got an error that says that nothing was sent.
                 request.drop_finished_callers()
-            request.on_wire = True
-            request.tries += 1
+            request.begin_try()
             if self._sends_traces and (trace := request.trace):
                 self._output.append(encode_frame(FrameKind.TRACE, Method.NONE, call_id, trace))
             self._output.append(encode_call(request.call, call_id, request.deadline - now))

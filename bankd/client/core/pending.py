@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 
-from bankd.errors import BankError, Refusal
+from bankd.client.core.retry_state import RetryState
+from bankd.errors import BankError
 from bankd.wire.hello import NO_FEATURES, Feature
 from bankd.wire.methods import Method
 
@@ -75,22 +76,13 @@ AnyPending = Pending[Any]  # the core passes results on and never looks into the
 
 
 @attrs.define(eq=False)
-class Request:
-    """The content of one frame and its history. `deadline`: when the last of its callers gives up.
-
-    `on_wire`: bytes of the present try were passed to a socket. `in_doubt`: an earlier try may have taken
-    effect, for its answer was lost. Together they decide whether giving up means "no effect" or "unknown".
-    """
+class Request(RetryState):
+    """The content of one frame, and its tries. `deadline` is when the last of its callers gives up."""
 
     call: Call[Any]
     pendings: Sequence[AnyPending]
     deadline: float
     rebuild: Callable[[], tuple[Sequence[AnyPending], Call[Any]]] | None = None  # for the callers that still wait
-    tries: int = 0
-    not_before: float = 0.0
-    on_wire: bool = False
-    in_doubt: bool = False
-    refusal: Refusal | None = None  # the answer to the last try
     passed_over: tuple[str, ...] = ()  # addresses of nodes that lack `call.features`
 
     @property
@@ -104,9 +96,8 @@ class Request:
         return all(pending.done for pending in self.pendings)
 
     @property
-    def outcome_unknown(self) -> bool:
-        """Whether it may have taken effect although no answer came."""
-        return self.call.write and (self.in_doubt or self.on_wire)
+    def is_write(self) -> bool:
+        return self.call.write
 
     @property
     def trace(self) -> bytes:

@@ -1,12 +1,11 @@
-"""One call of a gRPC client that the node of this process makes, and what its caller is told."""
+"""Hold one gRPC call until the node has answered it, and word its error if it gets no result."""
 
 from collections.abc import Callable
-from math import inf
 
 import attrs
 
-from bankd.client.core import pending
-from bankd.client.core.call_errors import deadline_error
+from bankd.client.core.call_errors import ErrorFor, deadline_error
+from bankd.client.core.retry_state import RetryState
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import BankError, OutcomeUnknown, Refusal
 from bankd.grpc_api.backend import Answer, opening_unknown, request_id_field
@@ -15,8 +14,6 @@ from bankd.pb import bank_pb2
 from bankd.wire.client_codec import without_repeated_opening, without_repeats
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import Write, decode_request
-
-ErrorFor = Callable[[pending.Request, str], BankError]  # by the rules of the client (call_errors.py)
 
 
 @attrs.define(eq=False)
@@ -27,11 +24,8 @@ class Group:
 
 
 @attrs.define(eq=False)
-class Call:
-    """One call until it is answered. `deadline_s` is of trio's clock.
-
-    `is_on_node`: the node has it, and has not answered. `in_doubt`: a try before this one may have taken effect.
-    """
+class Call(RetryState):
+    """One call until it is answered. Its times are those of trio's clock."""
 
     method: Method
     body: bytes
@@ -40,17 +34,16 @@ class Call:
     caller: tuple[str, str, bool]  # token, host, and whether it writes
     trace: bytes
     opening: CreateAccount | None = None  # as the caller sent it
-    number: int = 0  # of the present try
-    tries: int = 0
-    retry_s: float = inf
-    is_on_node: bool = False
-    in_doubt: bool = False
-    is_counted: bool = False  # its next try, for the rate of its caller
-    group: Group | None = None  # of a write that is on the node
-    refusal: Refusal | None = None  # of the last try
+    number: int = 0  # identifies the present try
+    is_counted: bool = False  # whether its next try was already counted towards its caller's rate
+    group: Group | None = None  # the group of a write that the node has
+
+    @property
+    def is_write(self) -> bool:
+        return self.method in WRITES
 
     def name_opening(self, make_id: Callable[[], str]) -> None:
-        """Without a request_id, a second try of the same call would find that the account exists."""
+        """Give a CreateAccount a request_id if it has none. Otherwise a retry would find that the account exists."""
         match decode_request(self.method, self.body):
             case Write(command=CreateAccount() as command):
                 self.opening = command
@@ -58,7 +51,7 @@ class Call:
                     self.body += request_id_field(make_id())
 
     def as_first_answer(self, body: bytes) -> bytes:
-        """What an earlier try has recorded, whose answer was lost, is no repeat to its caller."""
+        """Clear `repeated` in the answer to a retry: an earlier try of this very call may have recorded the write."""
         if self.method is Method.CREATE_ACCOUNT:
             return without_repeated_opening(body)
         if self.method is Method.SUBMIT_TRANSFERS:
@@ -71,22 +64,18 @@ class Call:
 
     def explain(self, error_for: ErrorFor) -> Refusal:
         """Return why the call has no result, in the caller's words."""
-        sent = pending.Call(self.method, self.body, bytes, write=self.method in WRITES)
-        request = pending.Request(
-            sent, (), self.deadline_s, on_wire=self.is_on_node, in_doubt=self.in_doubt, refusal=self.refusal
-        )
-        error = error_for(request, self._find_id() if request.outcome_unknown else "")
+        error = error_for(self, self._find_id() if self.outcome_unknown else "")
         if self.opening is not None and isinstance(error, OutcomeUnknown):
             error = OutcomeUnknown(opening_unknown(self.opening, error.refusal))
         return to_refusal(error)
 
     def _find_id(self) -> str:
-        """Return the id of a transfer, or of the first one of a batch. Others have none that callers know. It takes long for a large batch."""
+        """Return the id of a transfer or of a batch's first row, or "" for other calls. This is slow for a large batch."""
         match decode_request(self.method, self.body):
             case Write(command=SubmitTransfers(tx_ids=tx_ids)):
                 return tx_ids[0]
         return ""
 
 
-def late_error(request: pending.Request, idempotency_key: str) -> BankError:
+def late_error(request: RetryState, idempotency_key: str) -> BankError:
     return deadline_error(request, None, idempotency_key)

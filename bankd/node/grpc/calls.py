@@ -23,7 +23,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from bankd.client.core.call_errors import closed_error, final_error
+from bankd.client.core.call_errors import ErrorFor, closed_error, final_error
 from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
@@ -32,7 +32,7 @@ from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
 from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
-from bankd.node.grpc.call import Call, ErrorFor, late_error
+from bankd.node.grpc.call import Call, late_error
 from bankd.node.grpc.connection import CallerConnection, NodeAnswer
 from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
@@ -155,7 +155,7 @@ class NodeCalls:
 
     def _hold(self, call: Call) -> None:
         self._number(call)
-        call.retry_s = inf
+        call.not_before = inf
         self._groups.held[call] = None
 
     def _release(self, slice_: "_Slice") -> None:
@@ -188,17 +188,13 @@ class NodeCalls:
             self._fail(call, late_error)
             return
         self._number(call)
-        call.retry_s = inf
-        call.tries += 1
+        call.not_before = inf
         node = self._node
-        if node is None:
-            self._refused(call, STARTING, now_s)
-            return
-        caller = self._callers.get(call.caller) or self._make_caller(node, *call.caller)
+        caller = None if node is None else self._callers.get(call.caller) or self._make_caller(node, *call.caller)
+        call.begin_try()
         if caller is None:
-            self._refused(call, TOKEN_NEEDED, now_s)  # an earlier try may have taken effect
+            self._refused(call, STARTING if node is None else TOKEN_NEEDED, now_s)
             return
-        call.is_on_node = True
         if call.method in WRITES:
             self._groups.join(call)
         if call.tries == 1 and call.method in BUNDLED and len(call.body) <= BUNDLED_BYTES_MAX and not call.trace:
@@ -235,9 +231,9 @@ class NodeCalls:
             self._node, self._callers, self._bundled_balances = node, {}, CallCount()
             self._unbundled.clear()
             for call in list(self._calls.values()):
-                if call.is_on_node:
-                    lost = refusals.outcome_unknown(None) if call.method in WRITES else STARTING
-                    self._refused(call, lost, self._clock())
+                if call.is_sent:
+                    call.lose_try()
+                    self._refused(call, STARTING, self._clock())
 
     def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> CallerConnection | None:
         """Return None for an unknown token. Anyone can make up many of them, so nothing is kept for these.
@@ -277,18 +273,15 @@ class NodeCalls:
             self._refused(call, part, self._clock())
         else:  # its bundle had no answer for it
             self._leave_group(call)
-            call.is_on_node = False
+            call.is_sent = False
             self._try(call, self._clock())
             self._woken.set()
 
     def _refused(self, call: Call, refusal: Refusal, now_s: float) -> None:
-        is_unknown = refusal.reason == "OUTCOME_UNKNOWN"
         self._leave_group(call)
-        call.is_on_node, call.refusal = False, refusal
-        call.in_doubt |= is_unknown and call.method in WRITES
-        if refusal.retryable or is_unknown:
-            call.retry_s = now_s + self._backoff.delay_s(call.tries, at_least_s=refusal.retry_after_ms / 1000)
-            self._due_by(call.retry_s)
+        if call.refuse_try(refusal):
+            call.not_before = now_s + call.pause_s(self._backoff)
+            self._due_by(call.not_before)
         else:
             self._end(call)
             self._fail(call, final_error(refusal))
@@ -342,10 +335,10 @@ class NodeCalls:
             if call.deadline_s <= now_s:
                 self._end(call)
                 self._attempt(self._fail, call, late_error)
-            elif call.retry_s > now_s:
+            elif call.not_before > now_s:
                 continue
             elif why_not is not None and _waits_for_end_of(why_not, call):
-                call.retry_s = now_s + LEADER_S
+                call.not_before = now_s + LEADER_S
                 continue
             elif call.method in WRITES:
                 self._hold(call)
@@ -353,7 +346,7 @@ class NodeCalls:
                 self._attempt(self._try, call, now_s)
             if not slice_.has_time:
                 return now_s
-        due_s = min([min(call.deadline_s, call.retry_s) for call in self._calls.values()], default=inf)
+        due_s = min([min(call.deadline_s, call.not_before) for call in self._calls.values()], default=inf)
         return max(due_s, now_s + TIMER_S + TIMER_S_PER_CALL * len(self._calls))
 
 
