@@ -1,4 +1,4 @@
-"""What docs/troubleshooting.md shows and names is what the programs say."""
+"""What docs/troubleshooting.md shows and names, and the log events in docs/monitor.md, are what the programs say."""
 
 import re
 import shutil
@@ -17,7 +17,9 @@ from bankctl.commands.cluster import health, status
 from bankctl.parsing.parser import parse
 from bankctl.printing.output import Host, Printer
 from bankd import errors
+from bankd.cli import SystemRefused
 from bankd.config import Config
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit, NodeError
 from bankd.pb import storage_pb2
 from bankd.process.descriptors import OpenFilesLimited
@@ -31,19 +33,16 @@ from tests.bankctl.harness import Terminal
 from tests.bankctl.statuses import node_status
 from tests.offline.test_restore import MEMBERS, config_of
 from tests.offline.test_verify import flip
+from tests.processes.harness.pages import section_of
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = (ROOT / "docs" / "troubleshooting.md").read_text()
 SOURCES = "\n".join(path.read_text() for top in ("bankd", "bankctl") for path in (ROOT / top).rglob("*.py"))
 
 
-def section(title):
-    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
-
-
-def first_cells(title):
+def first_cells(title, page=PAGE):
     """Of the table in a section, without its head."""
-    return re.findall(r"^\| (.*?) \|", section(title), re.MULTILINE)[1:]
+    return re.findall(r"^\| (.*?) \|", section_of(page, re.escape(title)), re.MULTILINE)[1:]
 
 
 # What bankctl prints
@@ -94,8 +93,8 @@ def cluster(*, wiped):
         fsync_p99_us=200,
         members=members,
         data_dir="/srv/bank/n1",
-        cluster_version=5,
-        cluster_version_max=5,
+        cluster_version=CLUSTER_VERSION_NEWEST,
+        cluster_version_max=CLUSTER_VERSION_NEWEST,
     )
     followers = [
         attrs.evolve(leader, node_id=NodeId(name), role="follower", data_dir=f"/srv/bank/{name}")
@@ -218,7 +217,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
     cells = first_cells("A node does not start")
     assert [cell for cell in cells if '"' in cell] == list(REFUSALS)
     ends = {kind.reason for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, NodeError)}
-    ends |= {OpenFilesLimited.reason, "INTERNAL"}
+    ends |= {OpenFilesLimited.reason, SystemRefused.reason, "INTERNAL"}
     ends -= {
         NodeError.reason,
         errors.MustRefill.reason,  # the node restarts by itself
@@ -234,7 +233,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
 
 def test_reasons_events_and_roles_that_are_named_exist():
     reasons = re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail")))
-    events = re.findall(r"`(\w+)`", " ".join(first_cells("What to watch")))
+    events = re.findall(r"`(\w+)`", " ".join(first_cells("Log events", (ROOT / "docs" / "monitor.md").read_text())))
     roles = re.findall(r"`(\w+)`", " ".join(first_cells("What state is a node in?")))
     assert min(len(reasons), len(events), len(roles)) > 5
     assert [word for word in reasons if f'"{word}"' not in SOURCES] == []
@@ -244,3 +243,14 @@ def test_reasons_events_and_roles_that_are_named_exist():
 
 def test_every_exit_code_is_explained():
     assert [int(cell) for cell in first_cells("Exit codes")] == sorted(Exit)
+
+
+def test_every_reason_that_the_alert_on_refused_calls_counts_is_explained():
+    counted = re.search(r'result=~"(.*?)"', (ROOT / "deploy" / "prometheus" / "alerts.yml").read_text())[1]
+    assert set(counted.split("|")) <= set(re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail"))))
+
+
+def test_the_page_on_upgrades_has_every_cluster_version():
+    page = (ROOT / "docs" / "upgrade.md").read_text()
+    assert first_cells("Cluster versions", page) == [str(version) for version in range(2, CLUSTER_VERSION_NEWEST + 1)]
+    assert f"| `of the cluster is {CLUSTER_VERSION_NEWEST}` |" in page
