@@ -119,15 +119,17 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 	$(PY) -m bench.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 	$(if $(ROWS),,$(PY) -m bench.lone_transfers)
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md again, and write them there (about 20 minutes, on a quiet machine)
-	$(PY) -m bench.peers --rounds 3 --history 2 --page docs/performance.md
-	$(PY) -m bench.lone_transfers --page docs/performance.md
-	$(PY) -m bench.many_connections --page docs/performance.md
-	$(PY) -m bench.quiet_watches --page docs/performance.md
-	$(PY) -m bench.time_shares --page docs/performance.md
-	$(PY) -m bench.grpc_load --page docs/performance.md
-	$(PY) -m bench --rounds 2 --page docs/performance.md
-	$(PY) -m bench --tls --rounds 2 --page docs/performance.md
+FIGURES := --page docs/performance.md bench/README.md
+
+performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about 20 minutes, on a quiet machine)
+	$(PY) -m bench.peers --rounds 3 --history 2 $(FIGURES)
+	$(PY) -m bench.lone_transfers $(FIGURES)
+	$(PY) -m bench.many_connections $(FIGURES)
+	$(PY) -m bench.quiet_watches $(FIGURES)
+	$(PY) -m bench.time_shares $(FIGURES)
+	$(PY) -m bench.grpc_load $(FIGURES)
+	$(PY) -m bench --rounds 2 $(FIGURES)
+	$(PY) -m bench --tls --rounds 2 $(FIGURES)
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
 # A seed that fails becomes a test: docs/testing.md, "Keep a regression".

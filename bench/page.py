@@ -1,15 +1,19 @@
-"""Put tables into docs/performance.md, so that nobody copies figures by hand.
+"""Renew the figures in docs/performance.md and bench/README.md, so that they are never copied by hand.
 
-The place of a table is between two comments, the first of which names the command that makes it:
+Figures stand between two comments, the first of which names the command that measures them:
 
     <!-- figures of: python -m bench -->
     <!-- end of figures -->
+
+A command prints more than a page needs. So the page chooses: its tables keep their columns, and get every row that
+has a value in these. An empty place gets everything that the command prints.
 """
 
 import argparse
 import os
 import platform
 import re
+from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 from typing import Final
@@ -17,6 +21,8 @@ from typing import Final
 END: Final = "<!-- end of figures -->"
 LOAD_BEFORE: Final = os.getloadavg()[0]  # when this program began
 STOLEN_SHOWN_MIN: Final = 0.02
+
+Table = list[list[str]]  # the head, then the rows
 
 
 def _ticks() -> tuple[int, int]:
@@ -30,24 +36,59 @@ TICKS_BEFORE: Final = _ticks()
 
 def add_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--page", type=Path, metavar="FILE", help="also write the figures into this page, in place of the old ones"
+        "--page", type=Path, nargs="+", default=[], metavar="FILE", help="also renew the figures in these pages"
     )
 
 
-def publish(page: Path | None, command: str, text: str) -> None:
-    """Print the figures, and write them into a page if there is one."""
+def publish(pages: Sequence[Path], command: str, text: str) -> None:
+    """Print the figures, and renew them in each of the pages that has a place for them.
+
+    Raises ValueError, and changes no page, if none has a place or if one shows a column that was not measured.
+    """
     text = f"{text}\n\n{conditions()}"
     print(text)
-    if page:
-        page.write_text(with_figures(page.read_text(), command, text))
+    renewed = {
+        page: with_figures(page.read_text(), command, text) for page in pages if start(command) in page.read_text()
+    }
+    if pages and not renewed:
+        raise ValueError(f"no page has a comment that says: figures of: {command}")
+    for page, content in renewed.items():
+        page.write_text(content)
+
+
+def start(command: str) -> str:
+    return f"<!-- figures of: {command} -->\n"
 
 
 def with_figures(page: str, command: str, figures: str) -> str:
-    """Raises ValueError: the page has no place for the figures of this command."""
-    place = re.compile(rf"(<!-- figures of: {re.escape(command)} -->\n).*?({re.escape(END)})", re.DOTALL)
-    if not place.search(page):
-        raise ValueError(f"the page has no comment that says: figures of: {command}")
-    return place.sub(lambda found: f"{found[1]}\n{figures}\n\n{found[2]}", page)
+    """Return the page with these figures in every place of the command."""
+    measured = tables_of(figures)
+    notes = [paragraph for paragraph in figures.split("\n\n") if not paragraph.startswith("|")]
+
+    def renew(place: re.Match[str]) -> str:
+        tables = [chosen(head, measured) for head, *_ in tables_of(place[1])] or measured
+        return "\n\n".join([start(command).strip(), *map(text_of, tables), *notes, END])
+
+    return re.sub(f"{re.escape(start(command))}(.*?){END}", renew, page, flags=re.DOTALL)
+
+
+def chosen(columns: Sequence[str], measured: Sequence[Table]) -> Table:
+    """Return these columns of the first measured table that has all of them, without the rows that are empty there."""
+    for table in measured:
+        if set(columns) <= set(table[0]):
+            rows = [[row[table[0].index(column)] for column in columns] for row in table]
+            return [row for row in rows if any(row[1:])]
+    raise ValueError(f"the page has a table whose columns were not measured: {' | '.join(columns)}")
+
+
+def tables_of(text: str) -> list[Table]:
+    tables = [table.splitlines() for table in re.findall(r"(?:^\|.*\n?)+", text, re.MULTILINE)]
+    return [[[cell.strip() for cell in line.split("|")[1:-1]] for line in (head, *rows)] for head, _, *rows in tables]
+
+
+def text_of(table: Table) -> str:
+    head, *rows = [f"| {' | '.join(row)} |" for row in table]
+    return "\n".join([head, "|---" * len(table[0]) + "|", *rows])
 
 
 def conditions() -> str:

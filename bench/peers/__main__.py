@@ -114,10 +114,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     text = "\n\n".join([comparison.speed_table(), comparison.cpu_table(), "\n".join(described)])
     page.publish(options.page, "make bench-peers", text)
     processors = len(os.sched_getaffinity(0))
-    tables = goals.goals_table(comparison), goals.allowance_table(comparison, processors)
-    page.publish(options.page, "make bench-peers, goals", "\n\n".join(tables))
+    print("", goals.goals_table(comparison), goals.allowance_table(comparison, processors), sep="\n\n")
     if options.page:
-        options.page.with_suffix(".svg").write_text(plot.svg(comparison))
+        options.page[0].with_suffix(".svg").write_text(plot.svg(comparison))
     return 0
 
 

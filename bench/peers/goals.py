@@ -46,7 +46,11 @@ def goals_table(comparison: Comparison) -> str:
 
 
 def allowance_table(comparison: Comparison, processors: int) -> str:
-    """The processor time of one operation: the most with which a goal can be met, and what we take."""
+    """The processor time of one operation: the most with which a goal can be met, and what we take.
+
+    The leader has one event loop, so it must take less than is allowed for one thread. Client and nodes share the
+    processors, so together they must take less than is allowed for all. That is necessary, but not sufficient.
+    """
     lines = []
     for row, goal in _measured_goals(comparison):
         if rounds := [found for one in comparison.of(row, OURS) if (found := _taken_us(one))]:

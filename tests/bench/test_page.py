@@ -1,9 +1,14 @@
 """Figures get into a page where it has a place for them, and nothing else of the page changes."""
 
+import re
+from pathlib import Path
+
 import pytest
 
-from bench.page import with_figures
+from bench.page import END, publish, start, with_figures
 from bench.table import markdown, number
+
+ROOT = Path(__file__).parents[2]
 
 PAGE = """\
 # Speed
@@ -25,9 +30,47 @@ def test_figures_replace_the_old_ones_of_the_same_command():
     assert with_figures(page, "make bench", "old") == with_figures(PAGE, "make bench", "old")
 
 
-def test_page_without_a_place_is_refused():
-    with pytest.raises(ValueError, match="figures of: make coffee"):
-        with_figures(PAGE, "make coffee", "1")
+MEASURED = "\n\n".join([
+    markdown(["", "other"], [["one", "0"]]),
+    markdown(["", "median", "ratio"], [["baseline", "5", ""], ["one", "10", "2 x"], ["new", "15", "3 x"]]),
+    "Measured today.",
+])  # fmt: skip
+
+
+def place(*lines):
+    return "\n".join([start("make bench"), *lines, "", END])
+
+
+def test_table_of_a_page_keeps_its_columns_and_gets_the_rows_that_have_values_there():
+    page = place("|  | ratio |", "|---|---|", "| one | 9 x |", "| gone | 9 x |", "", "Measured long ago.")
+    renewed = place("|  | ratio |", "|---|---|", "| one | 2 x |", "| new | 3 x |", "", "Measured today.")
+    assert with_figures(page, "make bench", MEASURED) == renewed
+
+
+@pytest.mark.parametrize(
+    ("command", "second", "error"),
+    [
+        ("make coffee", PAGE, "figures of: make coffee"),
+        ("make bench", place("|  | etcd |", "|---|---|", "| one | 1 |"), "not measured: .* etcd"),
+    ],
+)
+def test_no_page_changes_if_a_place_or_a_column_is_missing(tmp_path, command, second, error):
+    pages = {tmp_path / "first": PAGE, tmp_path / "second": second}
+    for page, text in pages.items():
+        page.write_text(text)
+    with pytest.raises(ValueError, match=error):
+        publish(list(pages), command, MEASURED)
+    assert {page: page.read_text() for page in pages} == pages
+
+
+def test_every_command_of_make_performance_has_a_place_in_the_pages_that_it_is_given():
+    makefile = (ROOT / "Makefile").read_text()
+    names = re.search(r"^FIGURES := --page (.*)", makefile, re.MULTILINE)[1].split()
+    pages = "".join((ROOT / name).read_text() for name in names)
+    commands = re.findall(r"\$\(PY\) (-m bench\S*(?: --tls)?) .*\$\(FIGURES\)", makefile)
+    assert len(commands) == 8
+    for command in commands:
+        assert start("make bench-peers" if command == "-m bench.peers" else f"python {command}") in pages
 
 
 @pytest.mark.parametrize(
