@@ -16,6 +16,8 @@ from bankctl.parsing.parser import Invocation, parse
 from bankd.auth.roles import PAGES as PAGES_SERVED
 from bankd.cli import COMMANDS
 from bankd.commandline.parser import Parser
+from bankd.errors import Exit
+from tests.bankd_page import bankd_page
 from tests.client.fake_server import FakeServer
 from tests.simulator.world.plans.test_text import EVERY_LINE
 
@@ -26,6 +28,7 @@ PAGES = [
     ROOT / "README.md",
     *sorted((ROOT / "docs").glob("*.md")),
     ROOT / "clients" / "typescript" / "README.md",
+    ROOT / "bench" / "README.md",
     ROOT / "tests" / "README.md",
     FAULTS_PAGE,
     BUGS_PAGE,
@@ -115,6 +118,22 @@ def test_python_of_the_readme_runs_as_it_stands(capsys):
 
 def test_reference_of_bankctl_is_what_its_table_says():
     assert (ROOT / "docs" / "bankctl.md").read_text() == reference_page(GRAMMAR), "run `make docs`"
+
+
+def test_reference_of_bankd_is_what_its_commands_say():
+    assert (ROOT / "docs" / "bankd.md").read_text() == bankd_page(), "run `make docs`"
+
+
+def test_every_exit_code_is_in_the_reference():
+    assert [int(code) for code in re.findall(r"^\| (\d+) \|", reference_page(GRAMMAR), re.MULTILINE)] == sorted(Exit)
+
+
+def test_the_index_and_the_site_list_every_page():
+    pages = {page.name for page in (ROOT / "docs").glob("*.md")}
+    assert set(
+        re.findall(r"^\| \[.*?\]\(([\w-]+\.md)\)", (ROOT / "docs" / "index.md").read_text(), re.MULTILINE)
+    ) == pages - {"index.md"}
+    assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
 
 
 # tests/FAULTS.md

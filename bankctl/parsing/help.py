@@ -15,16 +15,38 @@ PAGE_HEAD = """\
 
 <!-- Made by `make docs` from bankctl/command_table.py; do not edit. -->
 
-`bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this page. Amounts have two decimals, such as `12.50`.
+`bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this
+page. Amounts have two decimals, such as `12.50`.
 
-Flags may stand anywhere after `bankctl`. A flag wins over its environment variable, the variable over the [context](#context-add) in use, and the context over the default. `--` ends the flags.
-A flag that has no effect causes a warning on stderr, also with `-q`. With `-o json` stderr has at most one object: `{"warning": "..."}`, or the error with `warning` in its `metadata`.
+Flags may stand anywhere after `bankctl`, and `--` ends them. A flag wins over its environment variable, the variable
+over the [context](#context-add) in use, and the context over the default. A flag that has no effect causes a warning on
+stderr, also with `-q`. With `-o json` stderr has at most one object: `{"warning": "..."}`, or the error with `warning`
+in its `metadata`.
 
-Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-01T12:30:00.123456789+01:00`. Without an offset they are in UTC, or in `--timezone`.
-A time that the clocks of that zone skip or show twice needs its offset.
+Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-01T12:30:00.123456789+01:00`. Without an
+offset they are in UTC, or in `--timezone`. A time that the clocks of that zone skip or show twice needs its offset.
 
-A command that writes and is cut short says on stderr how far it came, and how to continue. After SIGTERM, SIGHUP or a closed pipe it then dies of that signal.
-[troubleshooting.md](troubleshooting.md) says which command helps when something is wrong, and what the [exit codes](troubleshooting.md#exit-codes) mean.
+A command that writes and is cut short says on stderr how far it came, and how to continue. After SIGTERM, SIGHUP or a
+closed pipe it then dies of that signal. [troubleshooting.md](troubleshooting.md) says which command helps when
+something is wrong.
+
+## Exit codes
+
+Both `bankctl` and [`bankd`](bankd.md) use these:
+
+| code | what it means |
+|---|---|
+| 0 | success, or healthy |
+| 1 | you asked to change something, and the ledger refused: insufficient funds, less is left to reverse, an account of the transfer does not exist, or the account to create exists. A refused transfer is recorded, and its id is used |
+| 2 | the command is wrong, or a file that it names cannot be used. Or stdout is full: then the error says what the command has changed |
+| 3 | you asked to see something that does not exist: an account, a transfer, a node or a snapshot |
+| 4 | not authenticated, or not allowed |
+| 5 | unavailable: no leader, no node answers, or the address is taken. Nothing was changed, unless stderr says how far the command came |
+| 6 | the outcome is unknown: ask with the id in the message |
+| 7 | the id was used before, with other fields |
+| 8 | a check failed, the configuration has faults, or a node could not start or had to end |
+| 10 | a bug in the program |
+| 130 | Ctrl-C |
 """
 
 

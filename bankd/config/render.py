@@ -65,9 +65,9 @@ PAGE_HEAD = """\
 
 <!-- Made by `make docs` from bankd/config/settings.py; do not edit. -->
 
-`bankd serve FILE` and `bankd gateway FILE` each read a TOML file, which may be the same one.
-`bankd init` writes a file in which every key is explained, and with `--address` one for each of several machines. `bankd check FILE` reports all errors of a file at
-once, and `bankd check --print FILE` shows each value and where it comes from.
+`bankd serve FILE` and `bankd gateway FILE` each read a TOML file, which may be the same one. `bankd init` writes a file
+in which every key is explained, and with `--address` one for each of several machines. `bankd check FILE` reports all
+errors of a file at once, and `bankd check --print FILE` shows each value and where it comes from.
 
 The first of these that has a value wins:
 
@@ -77,7 +77,8 @@ The first of these that has a value wins:
 4. the default.
 
 In the first two, commas separate the items of a list. A duration is a number and `ms`, `s`, `m` or `h`, a size a number
-and `B`, `KiB`, `MiB`, `GiB` or `TiB`. In a file both are in quotes. Relative paths start at the folder where the process was started.
+and `B`, `KiB`, `MiB`, `GiB` or `TiB`. In a file both are in quotes. Relative paths start at the folder where the
+process was started.
 
 A file may be saved as UTF-8 or UTF-16, with or without a byte order mark. Text in another encoding is accepted in
 comments only, because elsewhere it could name the wrong directory.
