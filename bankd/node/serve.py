@@ -6,10 +6,10 @@ A second signal ends the process immediately. On SIGHUP it loads certificates an
 
 import logging
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import trio
@@ -24,11 +24,8 @@ from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment, system_environment
 from bankd.node.io.error_text import only_error
 from bankd.node.monitor.health import Health, reporting_health
-from bankd.node.peers.address_book import AddressBook
-from bankd.node.peers.data_loss import KnownPeers
 from bankd.node.peers.gossip_sender import GossipSender
 from bankd.node.peers.joining import wait_admission
-from bankd.node.tasks.acceptor import Acceptor
 from bankd.node.tasks.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
 from bankd.node.tasks.progress import logging_progress
 from bankd.node.tasks.run import Listeners, run_tasks
@@ -42,9 +39,8 @@ from bankd.process.descriptors import (
 from bankd.process.heap import collect_frozen_objects, freeze_state
 from bankd.process.logging_setup import configure_logging
 from bankd.process.service_manager import STOPPING
-from bankd.snapshot.start import Admission, Opened, as_joining, make_replica, open_disk, tick_s
-from bankd.status import AuthMode
-from bankd.storage.log.damaged_log import remove_marker
+from bankd.snapshot.start import Admission, Opened, as_joining, make_replica, open_disk
+from bankd.status import AuthMode, SecurityStatus
 from bankd.tracing.setup import start_as_environment_says
 from bankd.types import NodeId
 from bankd.wire.hello import PeerRole
@@ -118,6 +114,7 @@ class _Process:
     health: Health
     shutdown: trio.Event
     on_started: Callable[[Node], None]
+    add_plaintext: Callable[[SecurityStatus], SecurityStatus]
 
 
 @attrs.define
@@ -141,9 +138,13 @@ async def serve(
     *,
     on_started: Callable[[Node], None] = lambda node: None,
     health: Health | None = None,
+    add_plaintext: Callable[[SecurityStatus], SecurityStatus] = lambda status: status,
+    more_metrics: Callable[[], Iterable[Any]] = tuple,
 ) -> None:
-    """Run one node until `shutdown` is set, then shut it down gracefully. Calls `on_started` once it listens. `health` is the caller's, who then
-    knows the node.
+    """Run one node until `shutdown` is set, then shut it down gracefully.
+
+    `on_started` is called once the node listens. A caller that serves further ports passes its own `health`, in which
+    it finds the node, and adds those ports to the node's reports with `add_plaintext` and `more_metrics`.
 
     A node that finds out that it lost data restarts in here and refills. A node that joins a cluster for the first time asks its
     seeds first.
@@ -156,17 +157,16 @@ async def serve(
     encryption = Encryption(config, environment.connect)
     environment = attrs.evolve(environment, connect=encryption.connect)
     health = health or Health(config)
-    health.first_expiry = encryption.first_expiry
-    process = _Process(config, environment, encryption, Access(config), health, shutdown, on_started)
+    process = _Process(config, environment, encryption, Access(config), health, shutdown, on_started, add_plaintext)
     async with (
         reporting_health(health, environment.service_manager),
         logging_progress(config.node.id, health.long_steps, lambda: health.node),
-        _http_side(process),
+        _http_side(process, more_metrics),
     ):
         await _serve_and_restart(process)
 
 
-def _http_side(process: _Process) -> AbstractAsyncContextManager[None]:
+def _http_side(process: _Process, more_metrics: Callable[[], Iterable[Any]]) -> AbstractAsyncContextManager[None]:
     """The pages of `listen.http`, which need libraries that a node without them does not load."""
     address, environment = process.config.listen.http, process.environment
     if not address:
@@ -174,7 +174,9 @@ def _http_side(process: _Process) -> AbstractAsyncContextManager[None]:
     from bankd.node.monitor.pages import serving_pages
 
     listen = partial(_listen, environment, process.shutdown)
-    return serving_pages(address, listen, process.encryption, process.access, process.health, environment.wall_ns)
+    return serving_pages(
+        address, listen, process.encryption, process.access, process.health, environment.wall_ns, more_metrics
+    )
 
 
 async def _serve_and_restart(process: _Process) -> None:
@@ -214,38 +216,38 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
     with ExitStack() as undo:
         undo.callback(opened.close)
         wal, identity = opened.wal, opened.identity
-        node = _make_node(config, environment, opened, restart.starts_seen)
-        node.counters.digest_differences = restart.wrong_states
-        node.snapshot_manager.report = health.long_steps.report
-        limits = _connection_limits(config, open_files_max, len(node.links))
+        replica = make_replica(config, opened, environment.random)
+        limits = _connection_limits(
+            config, open_files_max, len(replica.raft.possible_members.keys() - {identity.node_id})
+        )
+        node = Node(
+            config,
+            environment,
+            opened,
+            replica=replica,
+            mesh=make_mesh(config, identity, opened.addresses, environment.random),
+            limits=limits,
+            encryption=process.encryption,
+            access=process.access,
+            add_plaintext=process.add_plaintext,
+            report_progress=health.long_steps.report,
+            starts_seen=restart.starts_seen,
+            wrong_states=restart.wrong_states,
+        )
         listeners = await _listen(environment, shutdown, config.listen.address)
         if listeners is None:
             return
         gossiper = _make_gossiper(config, environment, node, limits)
-        acceptor = Acceptor(
-            node, gossiper, process.encryption, process.access, limits, ping_interval_s=_ping_interval_s(config)
-        )
-        process.access.is_new_cluster = opened.is_empty
         undo.pop_all()  # from here on the log belongs to the committer
     del opened  # what was read belongs to the replica, which drops it gradually
     worker_thread = environment.worker_thread()
     freeze_state()
     node.loop.disk.start(partial(environment.commit, wal))
-    log.info(
-        "node_started node=%s cluster=%s address=%s last_index=%d clients_max=%d",
-        identity.node_id, identity.cluster, config.listen.address, node.replica.raft.last_index,
-        limits.clients,
-    )  # fmt: skip
-    _log_open_access(config, process.encryption, process.access)
-    if not node.book.addresses:
-        node_id = identity.node_id
-        log.info(
-            "waits_to_be_added node=%s cluster=%s by='bankctl cluster add-node %s'", node_id, identity.cluster, node_id
-        )
+    _log_started(config, node)
     health.node = node
     try:
         await run_tasks(
-            config, environment, _refreshed_files(process), node, worker_thread, gossiper, acceptor, listeners, shutdown,
+            config, environment, _refreshed_files(process), node, worker_thread, gossiper, listeners, shutdown,
             process.on_started,
         )  # fmt: skip
     finally:
@@ -322,38 +324,22 @@ async def _listen(environment: Environment, shutdown: trio.Event, address: str) 
     return None
 
 
-def _log_open_access(config: Config, encryption: Encryption, access: Access) -> None:
-    """Say at every start what this node allows that it should not allow for long."""
-    if encryption.takes_remote_plaintext:
+def _log_started(config: Config, node: Node) -> None:
+    """Log the start, and warn of what this node allows but should not allow for long."""
+    node_id, cluster = node.identity.node_id, node.identity.cluster
+    log.info(
+        "node_started node=%s cluster=%s address=%s last_index=%d clients_max=%d",
+        node_id, cluster, config.listen.address, node.replica.raft.last_index, node.connections.clients[1],
+    )  # fmt: skip
+    if node.encryption.takes_remote_plaintext:
         log.warning(
             "plaintext_allowed address=%s why='anyone who reaches it can move money: set up [tls], or tls.mode require'",
             config.listen.address,
         )
-    why = UNKNOWN_CALLERS.get(access.mode)
-    if why is not None:
+    if why := UNKNOWN_CALLERS.get(node.access.mode):
         log.warning("unknown_callers_allowed why=%r", why)
-
-
-def _make_node(config: Config, environment: Environment, opened: Opened, starts_seen: dict[NodeId, int]) -> Node:
-    addresses = dict(opened.addresses)
-    return Node(
-        data_dir=opened.data_dir,
-        starts=opened.recovered.starts,
-        replica=make_replica(config, opened, environment.random),
-        mesh=make_mesh(config, opened.identity, addresses, environment.random),
-        store=opened.store,
-        indexer=opened.indexer,
-        wal=opened.wal,
-        remove_refill_marker=partial(remove_marker, environment.disk, opened.data_dir.path),
-        refill=opened.refill,
-        min_free_bytes=opened.min_free_bytes,
-        book=AddressBook(
-            addresses, KnownPeers(opened.peers, starts_seen, partial(log.warning, "peers_not_noted why=%r"))
-        ),
-        environment=environment,
-        limits=config.limits,
-        ping_interval_ticks=round(_ping_interval_s(config) / tick_s(config)),
-    )
+    if not node.book.addresses:
+        log.info("waits_to_be_added node=%s cluster=%s by='bankctl cluster add-node %s'", node_id, cluster, node_id)
 
 
 def _make_gossiper(config: Config, environment: Environment, node: Node, limits: ConnectionLimits) -> Gossiper:
@@ -361,13 +347,9 @@ def _make_gossiper(config: Config, environment: Environment, node: Node, limits:
         environment=environment,
         receiver=node.receiver,
         known=node.book.known_start,
-        hello=lambda: attrs.evolve(node.view.hello(), role=PeerRole.MESH),
+        hello=lambda: attrs.evolve(node.hello(), role=PeerRole.MESH),
         is_waiting=lambda: not node.replica.raft.configuration.members,
         connections_max=limits.mesh,
         kept_s=KEPT_INTERVALS * config.gossip.interval_s,
     )
     return Gossiper(node, gossip_sender, only_learns=config.node.role == "learner")
-
-
-def _ping_interval_s(config: Config) -> float:
-    return config.raft.election_timeout_s / 2

@@ -97,12 +97,12 @@ class SnapshotManager:
     _indexer: Indexer = attrs.field(  # that the start has used
         kw_only=True, default=attrs.Factory(lambda own: Indexer(own._store.history), takes_self=True)
     )
+    _report: Report = attrs.field(kw_only=True, default=no_report)  # gets the progress of long steps
+    _fit: Callable[[int], Fit] = attrs.field(kw_only=True, default=lambda rows: Fit.BESIDE)  # for so many rows
     history: HistoryJobs = attrs.field(init=False)
     taking: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=1))
     sending: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX))
     receiving: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX, urgent=True))
-    report: Report = attrs.field(init=False, default=no_report)  # the node sets it, and `fit`
-    fit: Callable[[int], Fit] = attrs.field(init=False, default=lambda rows: Fit.BESIDE)  # for so many rows
     sealed_bytes: int = attrs.field(init=False, default=0)  # the room that sealed snapshots take
     newest_time_ns: int = attrs.field(
         init=False, default=0
@@ -158,7 +158,7 @@ class SnapshotManager:
         try:
             if due.version >= HISTORY_SINCE:
                 filed = yield from extend_history(
-                    self._store.history, self._indexer, due.state, self._file_rows, self.report, due.version
+                    self._store.history, self._indexer, due.state, self._file_rows, self._report, due.version
                 )
         except (DiskFull, SnapshotDamaged, HistoryUnreadable) as error:
             # What cannot be read was just written, and is in no snapshot. The next one writes it again.
@@ -184,7 +184,7 @@ class SnapshotManager:
             self._give_up(due, error)
             return
         try:
-            yield from _write(due, filed, writer, self.report)
+            yield from _write(due, filed, writer, self._report)
             event = yield from blocking(lambda: self._seal(writer, filed))
         except DiskFull as error:
             yield from blocking(writer.abandon)
@@ -338,7 +338,7 @@ class SnapshotManager:
         try:
             received_bytes = yield from blocking(lambda: incoming.write(chunk.data, chunk.offset))
             self._post(ChunkWritten(snapshot, received_bytes))
-            self.report(f"bytes of snapshot {snapshot.index} received", received_bytes, snapshot.size_bytes)
+            self._report(f"bytes of snapshot {snapshot.index} received", received_bytes, snapshot.size_bytes)
             if incoming.is_complete:
                 yield from self._install(incoming)
         except (DiskFull, SnapshotDamaged, HistoryUnreadable, DataDirForeign) as error:
@@ -357,7 +357,7 @@ class SnapshotManager:
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
         snapshot = incoming.snapshot
         rows = yield from _count_rows(incoming, sum(file.kind.file_rows(self._file_rows) for file in incoming.files))
-        fit = self.fit(rows)
+        fit = self._fit(rows)
         if fit is Fit.NOWHERE:
             self._ignored_content_id = snapshot.content_id
             self._log_event(SnapshotEvent.NOT_RECEIVED, snapshot.index, f"this node lacks memory for its {rows} rows")
@@ -365,8 +365,8 @@ class SnapshotManager:
             return
         if fit is Fit.INSTEAD:
             yield from self._restart_with(incoming)
-        filed = yield from self._indexer.add(incoming.files, self.report)
-        state = yield from restore(snapshot, incoming, self.report, filed)
+        filed = yield from self._indexer.add(incoming.files, self._report)
+        state = yield from restore(snapshot, incoming, self._report, filed)
         covered_index = (yield from blocking(lambda: self._seal(incoming))).covered_index
         yield from self._delete_covered(covered_index)
         self._received_index = snapshot.index

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from bankd.cluster_view import checks_of, view_of
+from bankd.node.driver.view import node_status
 from tests.in_process.harness.client import open_two
 from tests.in_process.harness.host import EPOCH_NS
 from tests.in_process.harness.world import ELECTION_TIMEOUT_S, address_of
@@ -44,7 +45,7 @@ async def test_node_that_starts_with_a_wrong_clock_leads_with_the_right_time(clu
     await client.bank.cluster.transfer_leader(wrong)
     assert await pay(client) == 0
     assert cluster.leaders() == [wrong]
-    assert cluster.node(wrong).view.status().commit_p99_us < 10**6
+    assert node_status(cluster.node(wrong)).commit_p99_us < 10**6
 
     [(name, detail)] = (await warnings(cluster, client)).items()
     assert name == wrong

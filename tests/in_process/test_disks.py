@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from bankd.node.driver.view import node_status
 from bankd.node.peers.links import RETRY_S_MAX
 from bankd.simulator.history.records import Moved
 from bankd.simulator.world.plans.plan import DiskOdds
@@ -104,7 +105,7 @@ async def test_voter_with_an_empty_disk_is_kept_out_until_its_directory_is_put_b
     leader = await cluster.wait_leader()
     await trio.sleep(2 * RETRY_S_MAX)
     assert cluster.node(wiped).replica.ledger.account_count == 0
-    [shown] = [member for member in cluster.node(leader).view.status().members if member.node_id == wiped]
+    [shown] = [member for member in node_status(cluster.node(leader)).members if member.node_id == wiped]
     assert "put that one back" in shown.outside
     await faults.kill(leader)
     await trio.sleep(5 * ELECTION_TIMEOUT_S)

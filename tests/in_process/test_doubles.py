@@ -76,5 +76,5 @@ async def test_copy_that_was_refilled_is_accepted_or_refused_by_its_start(cluste
     await cluster.wait_until(lambda: "from an older copy" in cluster.node(copied).links[leader].refusal_reason)
     await faults.kill(copied)  # it has believed that once, and a new process does so again
     await cluster.start(copied)
-    await cluster.wait_until(lambda: cluster.node(copied).view.starts.boots > start.boots + 5)
+    await cluster.wait_until(lambda: cluster.node(copied).starts.boots > start.boots + 5)
     await cluster.wait_until(lambda: not cluster.node(copied).replica.raft.is_refilling)

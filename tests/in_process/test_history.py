@@ -5,6 +5,7 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import BankError, DiskFailed, IdConflict
+from bankd.node.driver.view import node_status
 from bankd.node.tasks import history_repair
 from bankd.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound, Moved
@@ -182,9 +183,9 @@ async def test_a_damaged_history_file_is_found_and_fetched_again_while_the_node_
     sound = disk.copy()[damaged]
     disk._names[damaged].flip(800)
     disk.fail_next("create", DiskFailed("create failed: Too many open files"))  # so the first attempt fails
-    await cluster.wait_until(lambda: node.view.status().shortages)
-    assert [one.text for one in node.view.status().shortages] == [f"cannot read hist/{damaged.name}"]
-    await cluster.wait_until(lambda: not node.view.status().shortages)
+    await cluster.wait_until(lambda: node_status(node).shortages)
+    assert [one.text for one in node_status(node).shortages] == [f"cannot read hist/{damaged.name}"]
+    await cluster.wait_until(lambda: not node_status(node).shortages)
     assert disk.copy()[damaged] == sound
     assert cluster.node(name) is node, "it did not start again"
     assert node.refill is None

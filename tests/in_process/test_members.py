@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from bankd.errors import BankError, NodeRemoved
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
 from bankd.types import NodeId, Stale
 from tests.in_process.harness.world import ELECTION_TIMEOUT_S
@@ -99,7 +100,7 @@ async def test_removed_leader_transfers_leadership_and_ends_with_a_message(clust
     assert trio.current_time() - began_s < ELECTION_TIMEOUT_S, "the others need not miss it first"
     assert isinstance(failure := await ended(host), NodeRemoved)
     assert "this node was removed from the cluster" in str(failure)
-    known = cluster.node(cluster.leaders()[0]).view.members().members
+    known = mesh_status(cluster.node(cluster.leaders()[0])).members
     assert {one.node_id: one.role for one in known}[leader] == "removed"
     assert await works(client, "a")
 
@@ -136,7 +137,7 @@ async def test_learner_gets_everything_and_votes_for_nothing_until_it_is_promote
     await cluster.wait_until(lambda: cluster.node(N4).replica.ledger.account_count == 1)
     async with cluster.client(N4) as reader:
         assert (await reader.bank.get_balance("a", read=Stale())).balance == 100
-    assert cluster.node(N4).view.status().role == "learner"
+    assert node_status(cluster.node(N4)).role == "learner"
     assert (await client.bank.cluster.promote("n4", timeout_s=CHANGE_S)).voters == cluster.node_ids
 
 
@@ -160,7 +161,7 @@ async def test_change_that_waits_for_a_hung_disk_is_taken_back_and_writes_go_on(
     host.committer.hang()
     with pytest.raises(BankError):
         await client.bank.cluster.promote("n2", timeout_s=3 * ELECTION_TIMEOUT_S)
-    assert {member.change for member in cluster.node(N1).view.status().members} == {"", "arriving"}
+    assert {member.change for member in node_status(cluster.node(N1)).members} == {"", "arriving"}
     assert not isinstance(await client.open("a", 100, timeout_s=ELECTION_TIMEOUT_S), Opened), "two voters need both"
     report = await client.bank.cluster.remove_node("n2", timeout_s=CHANGE_S)
     assert (report.voters, report.learners) == ((N1,), ())

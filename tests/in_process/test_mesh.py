@@ -8,6 +8,7 @@ from bankd.core.gossip.messages import Ack, Claim, GossipMessage, MemberRole, Me
 from bankd.core.gossip.options import SECOND
 from bankd.errors import HandshakeRefused, JoinRefused
 from bankd.node.driver.loop import monotonic_ns
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, NodeId, Stale
 from bankd.wire import client_codec as codec
@@ -42,12 +43,12 @@ async def test_node_that_died_is_noticed_and_noticed_when_it_is_back(cluster, fa
     dead, restarted = cluster.followers()
     await faults.kill(dead)
     await wait_held(cluster, dead, MemberState.DEAD)
-    status = cluster.node(cluster.leaders()[0]).view.status()
+    status = node_status(cluster.node(cluster.leaders()[0]))
     assert [member.mesh_state for member in status.members if member.node_id == dead] == ["dead"]
     await faults.kill(restarted)
     await cluster.start(restarted)
     await cluster.wait_until(lambda: len(cluster.node(restarted).mesh.members) == 2, within_s=NOTICED_S)
-    shown = {member.node_id: (member.state, member.role) for member in cluster.node(restarted).view.members().members}
+    shown = {member.node_id: (member.state, member.role) for member in mesh_status(cluster.node(restarted)).members}
     assert shown == dict.fromkeys(cluster.node_ids, ("alive", "voter")) | {dead: ("unseen", "voter")}
     await cluster.start(dead)
     await wait_held(cluster, dead, MemberState.ALIVE)
@@ -101,7 +102,7 @@ async def move(cluster, moved):
     await cluster.start(moved)
 
     def is_found_by(node):
-        return node.links[moved].connected and Endpoint(moved, address) in node.view.hello().endpoints
+        return node.links[moved].connected and Endpoint(moved, address) in node.hello().endpoints
 
     others = [node for node in cluster.running() if node.identity.node_id != moved]
     await cluster.wait_until(lambda: all(map(is_found_by, others)))
@@ -134,7 +135,7 @@ async def test_node_joins_by_one_seed_and_waits_to_be_added(cluster):
     await cluster.wait_until(lambda: len(host.node.mesh.members) == 4, within_s=AT_ONCE_S)
     assert cluster.node(seed).mesh.members[N4].claim.role is MemberRole.OBSERVER
     await trio.sleep(3 * ELECTION_TIMEOUT_S)
-    status = host.node.view.status()
+    status = node_status(host.node)
     assert (status.role, status.term, status.last_index) == ("observer", 0, 0)
     assert [member.node_id for member in status.members] == list(cluster.node_ids)
     async with cluster.client(N4) as client:

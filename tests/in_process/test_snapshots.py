@@ -92,7 +92,7 @@ async def test_how_far_a_long_step_is_can_be_told(cluster, faults, client):
         seen.setdefault(what, []).append(done)
 
     await cluster.start(away)
-    cluster.node(away).snapshot_manager.report = report
+    cluster.node(away).snapshot_manager._report = report
     wanted = cluster.node(leader).replica.raft.commit_index
 
     def has_rejoined():
@@ -125,6 +125,6 @@ async def test_follower_without_memory_for_two_states_restarts_with_the_newer_on
     cluster.hosts[away].memory = Memory(used_bytes=2**30 - left_bytes, left_bytes=left_bytes)
     await cluster.start(away)
     await watch_rejoin(cluster, away)
-    assert cluster.node(away).view.starts.boots == boots
+    assert cluster.node(away).starts.boots == boots
     assert cluster.node(away).replica.raft.base_index > 0, "it got no snapshot"
     assert await client.balance("b") == BalanceFound(ENTRIES)

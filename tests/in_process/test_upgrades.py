@@ -5,6 +5,7 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, JoinRefused
+from bankd.node.driver.view import node_status
 from bankd.simulator.history.records import Moved, Opened, Refused
 from bankd.types import NodeId
 from bankd.wire.methods import Method
@@ -70,7 +71,7 @@ async def test_node_that_goes_back_after_the_raise_is_refused_until_it_has_the_n
     others = [node for node in cluster.running() if node.identity.node_id != name]
     await cluster.wait_until(lambda: any(node.replica.leads for node in others))
     [leader] = [node for node in others if node.replica.leads]
-    [member] = [member for member in leader.view.status().members if member.node_id == name]
+    [member] = [member for member in node_status(leader).members if member.node_id == name]
     assert "start it with a newer bankd" in member.outside
     assert not member.connected
     await install(cluster, NEW, name)
@@ -158,7 +159,7 @@ async def test_leader_with_an_old_program_loses_the_others_when_a_raise_is_commi
     await cluster.wait_until(lambda: any(name in new for name in cluster.leaders()))
     await pay(client)
     leader = cluster.node(await cluster.wait_leader(other_than=old))
-    assert [bool(member.outside) for member in leader.view.status().members if member.node_id == old] == [True]
+    assert [bool(member.outside) for member in node_status(leader).members if member.node_id == old] == [True]
     await install(cluster, NEW, old)
     await cluster.wait_until(lambda: versions(cluster) == {NEW})
 

@@ -20,7 +20,7 @@ import trio
 from bankd.auth.callers import FILE_BYTES_MAX, Callers, hash_token, parse_callers
 from bankd.auth.roles import UNAUTHENTICATED, Rights, Role
 from bankd.config import Config
-from bankd.core.versions import CALLS_CHECKED_SINCE, CLUSTER_VERSION_FIRST
+from bankd.core.versions import CALLS_CHECKED_SINCE
 from bankd.errors import ConfigInvalid, Refusal
 from bankd.file_errors import explain
 from bankd.node.io.tls_stream import TlsStream
@@ -42,8 +42,7 @@ class Access:
         self._path = config.auth.tokens
         self._required = config.auth.required
         self._cluster = config.cluster.name
-        self.cluster_version: Callable[[], int] = lambda: CLUSTER_VERSION_FIRST  # the acceptor sets it
-        self.is_new_cluster = False  # as far as this node knew when it started, which sets it
+        self._is_checked_everywhere = False
         self._read_last = self._loaded = ""  # texts of the file
         self._callers = Callers({})
         if self._path:
@@ -95,8 +94,11 @@ class Access:
             return AuthMode.OFF
         if not self._required:
             return AuthMode.OPTIONAL
-        is_checked_everywhere = self.is_new_cluster or self.cluster_version() >= CALLS_CHECKED_SINCE
-        return AuthMode.REQUIRED if is_checked_everywhere else AuthMode.WAITING
+        return AuthMode.REQUIRED if self._is_checked_everywhere else AuthMode.WAITING
+
+    def set_cluster_version(self, version: int, *, is_new_cluster: bool) -> None:
+        """Take note of the cluster version. `is_new_cluster` says that the node started without a write in its log."""
+        self._is_checked_everywhere = is_new_cluster or version >= CALLS_CHECKED_SINCE
 
     def rights_of(self, stream: trio.abc.Stream, theirs: Hello) -> PresentRights | None:
         """Return a function that looks up the present rights of a client, or None if this node checks no calls."""

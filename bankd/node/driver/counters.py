@@ -4,15 +4,19 @@ from collections import defaultdict, deque
 from typing import Final
 
 import attrs
+import trio
 
+from bankd.core.ledger.core import Ledger
 from bankd.core.raft.ready import Role, RoleChanged
 from bankd.http.histogram import Histogram
-from bankd.types import NodeId
+from bankd.types import LogIndex, NodeId
 from bankd.wire.methods import METHODS, Method
 
 RECENT_NS: Final = 5_000_000_000
 RECENT_MAX: Final = 1024
 NS_PER_US: Final = 1_000
+IMBALANCE_INTERVAL_S: Final = 1.0  # adding up a million accounts takes 5 ms: too much for each status call
+IMBALANCE_INTERVAL_S_PER_ACCOUNT: Final = 5e-6  # a thousand times as long as the addition takes
 
 
 class RecentDurations:
@@ -32,6 +36,22 @@ class RecentDurations:
         return [max(1, recent[int(quantile * len(recent))] // NS_PER_US) for quantile in quantiles]
 
 
+@attrs.define
+class CachedImbalance:
+    """The sum of all balances. It is cached for a second, or for 5 seconds per million accounts if that is longer."""
+
+    _value: int = 0
+    _index: LogIndex | None = None
+    _due_s: float = 0.0
+
+    def of(self, ledger: Ledger) -> int:
+        now_s = trio.current_time()
+        if self._index is None or (self._index != ledger.applied_index and now_s >= self._due_s):
+            self._value, self._index = ledger.imbalance(), ledger.applied_index
+            self._due_s = now_s + max(IMBALANCE_INTERVAL_S, IMBALANCE_INTERVAL_S_PER_ACCOUNT * ledger.account_count)
+        return self._value
+
+
 @attrs.define(eq=False)
 class Counters:
     """`answered` and `refused` are calls, by method. A call that was forwarded is counted where it was answered."""
@@ -46,7 +66,12 @@ class Counters:
     snapshots_failed: int = 0
     snapshot_s: float = 0.0  # how long the last one took
     snapshot_began_s: float = 0.0
+    imbalance: CachedImbalance = attrs.field(factory=CachedImbalance)
     _leader_id: NodeId | None = None
+    _began_s: float = attrs.field(factory=trio.current_time)
+
+    def uptime_ms(self) -> int:
+        return int((trio.current_time() - self._began_s) * 1000)
 
     def count_refusal(self, method: int, reason: str) -> None:
         """A client may send any number as a method, so all unknown ones are counted as one."""

@@ -36,6 +36,8 @@ LONE_CALLS_MAX: Final = 1
 SYNC_S_MAX_ALONE: Final = 0.005  # half of the shortest heartbeat interval
 SYNC_S_MAX_BUSY: Final = 0.001  # while others could be served meanwhile
 
+Watch = Callable[[Sequence[Event], Effects], None]  # sees each turn, for tracing
+
 
 class EffectHandler(Protocol):
     """Where effects go."""
@@ -55,14 +57,16 @@ def monotonic_ns() -> int:
 
 
 class ReplicaLoop:
-    def __init__(self, replica: Replica, outside: EffectHandler, *, wall_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, replica: Replica, outside: EffectHandler, *, wall_ns: Callable[[], int], watch: Watch | None = None
+    ) -> None:
         self.replica = replica
         self.applying = Histogram()  # turns in which entries were applied
         self.commits = RecentDurations()  # from the proposal of an entry until it takes effect
         self.last_turn_ns = monotonic_ns()
         self.ticks = Ticks()
         self.disk = DiskWriter(durable=self._durable, failed=self._fail)
-        self.watch: Callable[[Sequence[Event], Effects], None] | None = None  # sees each turn, for tracing
+        self._watch = watch
         self._effect_handler = outside
         self._wall_ns = wall_ns
         self._last_proposed_ns = replica.last_proposed_ns  # of the last commit that was counted
@@ -142,8 +146,8 @@ class ReplicaLoop:
             replica.step(event, now_ns)
         applied_index, began_s = replica.ledger.applied_index, perf_counter()
         effects = replica.ready(self._wall_ns(), now_ns)
-        if self.watch is not None:
-            self.watch(events, effects)
+        if self._watch is not None:
+            self._watch(events, effects)
         if replica.ledger.applied_index != applied_index:
             self._count_applied(perf_counter() - began_s, now_ns)
         if effects is NO_EFFECTS:
@@ -182,7 +186,7 @@ class ReplicaLoop:
             return
         if messages:
             self._effect_handler.send(messages)
-        if self.watch is not None:
-            self.watch((Persisted(write_seq),), NO_EFFECTS)
+        if self._watch is not None:
+            self._watch((Persisted(write_seq),), NO_EFFECTS)
         if self.replica.raft.persisted(write_seq):
             self._wake.set()

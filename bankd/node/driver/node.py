@@ -1,46 +1,40 @@
-"""What the tasks of one node share: its identity, its loop, its links, and the way of calls in and out.
+"""The state that the tasks of one node share, and the path of calls into the replica's loop and back out.
 
-`Node` is the one owner. The loop hands it effects (it is the loop's `EffectHandler`), connections hand it calls.
+Connections hand calls to `Node`, and the loop hands it effects: it is the loop's `EffectHandler`. A `Node` is complete
+when it is made. It lasts until the process ends, or until the node restarts within the process (serve.py).
 
-Invariant: `calls_under_way` is the number of calls that were handed to the loop and not answered yet;
-the loop answers each exactly once.
+Invariant: `calls_under_way` counts the calls that were handed to the loop and have no answer yet. The loop answers
+each call exactly once.
 """
 
-import logging
-from collections.abc import Callable, Iterable, Sequence
+import math
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, assert_never
+from typing import TYPE_CHECKING, Final
 
 import attrs
 import trio
 
+from bankd import __version__
 from bankd.auth.limits import Places, Rates
+from bankd.config import Config
 from bankd.config.settings import LimitsSection
 from bankd.core.gossip.core import Mesh
 from bankd.core.ledger.queries import ListChanges
-from bankd.core.raft.messages import AppendRequest, Entry
 from bankd.core.raft.ready import (
-    AcknowledgedEntriesLost,
     ConfigurationChanged,
-    LeadershipTransferAborted,
-    LogTruncated,
-    MessageIgnored,
     Refilled,
     Removed,
-    RoleChanged,
 )
 from bankd.core.replica import refusals
-from bankd.core.replica.comparison import DigestsDiffer
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, ReadDone, ReplicaEvent, Reply, Result
 from bankd.core.replica.events import (
     Call,
     Calls,
     Event,
-    PeerConnected,
     PeerEnded,
     PeerMessage,
-    PeerUnreachable,
     ReadCall,
     RefillMarkerRemoved,
     SnapshotReceived,
@@ -52,34 +46,32 @@ from bankd.node.admission.supplies import Supplies
 from bankd.node.driver.calls import InternalCall, PendingCall
 from bankd.node.driver.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
 from bankd.node.driver.counters import Counters
+from bankd.node.driver.event_log import EventLog, log_start_not_saved
 from bankd.node.driver.loop import ReplicaLoop, monotonic_ns
 from bankd.node.driver.spare_appends import SpareAppends
 from bankd.node.driver.timeline import Timeline
-from bankd.node.driver.view import NodeView
+from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment
+from bankd.node.io.pool import CHECK_INTERVAL_S, UNANSWERED_PINGS_MAX, Connections
 from bankd.node.io.receiver import Receiver
 from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
-from bankd.node.peers.data_loss import end_refill
+from bankd.node.peers.data_loss import KnownPeers, end_refill
 from bankd.node.peers.forwarding import CallCount
 from bankd.node.peers.links import PeerLink
 from bankd.node.peers.members import Members
+from bankd.process.descriptors import ConnectionLimits
 from bankd.process.heap import freeze_live_objects
-from bankd.process.logging_setup import RateLimitedLog
-from bankd.snapshot.indexing import Indexer
-from bankd.snapshot.jobs import JobQueue, SnapshotEvent
+from bankd.snapshot.jobs import JobQueue
 from bankd.snapshot.manager import SnapshotManager
-from bankd.status import MeshStatus, NodeStatus, SnapshotPart
-from bankd.storage.data_dir import DataDir
-from bankd.storage.log.damaged_log import RefillMarker
-from bankd.storage.log.wal import Wal
-from bankd.storage.snapshots.store import SnapshotStore
+from bankd.snapshot.start import Opened, tick_s
+from bankd.status import MeshStatus, NodeStatus, SecurityStatus, SnapshotPart
+from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import is_on
-from bankd.types import LogIndex, NodeId, Starts
-from bankd.wire.frames import ITEM, RESPONSE, FrameKind, encode_frame
-from bankd.wire.hello import Feature, Hello
-from bankd.wire.methods import RAFT, WRITES
-from bankd.wire.raft_codec import encode_message
+from bankd.types import NodeId, Report
+from bankd.wire.frames import RESPONSE, FrameKind
+from bankd.wire.hello import Feature, Hello, PeerRole, features_of
+from bankd.wire.methods import WRITES
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import Read, ReadSnapshot
 from bankd.wire.responses import encode_response
@@ -87,111 +79,112 @@ from bankd.wire.responses import encode_response
 if TYPE_CHECKING:
     from bankd.tracing.node import ConnectionSpans, NodeSpans  # OpenTelemetry is loaded only while tracing is on
 
-log = logging.getLogger("bankd.node.node")
-
-_LEVELS: Final = {
-    SnapshotEvent.TAKEN: logging.INFO,
-    SnapshotEvent.GIVEN_UP: logging.WARNING,
-    SnapshotEvent.HISTORY_DAMAGED: logging.ERROR,
-    SnapshotEvent.HISTORY_UNREADABLE: logging.ERROR,
-    SnapshotEvent.INDEX_DAMAGED: logging.ERROR,
-    SnapshotEvent.INDEX_NOT_TIDIED: logging.WARNING,
-    SnapshotEvent.DAMAGED: logging.ERROR,
-    SnapshotEvent.RECEIVED: logging.INFO,
-}
-
 SHUTTING_DOWN: Final = Refusal(
     Code.UNAVAILABLE, "SHUTTING_DOWN", "this node is shutting down; nothing was written", retryable=True
 )
 
 
 class Node:
-    access: Access  # of clients; the acceptor sets it
+    """One running node. It takes over what `opened` holds, but keeps no reference to `opened` itself.
+
+    `encryption` and `access` belong to the process. `add_plaintext` adds the process's other ports to the security
+    status. `starts_seen` and `wrong_states` are what earlier nodes of this process have learned (`RestartState`).
+    """
 
     def __init__(
         self,
+        config: Config,
+        environment: Environment,
+        opened: Opened,
         *,
-        data_dir: DataDir,
-        starts: Starts,
         replica: Replica,
         mesh: Mesh,
-        store: SnapshotStore,
-        indexer: Indexer,
-        wal: Wal,
-        remove_refill_marker: Callable[[], None],
-        refill: RefillMarker | None,
-        min_free_bytes: int,
-        book: AddressBook,
-        environment: Environment,
-        limits: LimitsSection,
-        ping_interval_ticks: int,
+        limits: ConnectionLimits,
+        encryption: Encryption,
+        access: Access,
+        add_plaintext: Callable[[SecurityStatus], SecurityStatus],
+        report_progress: Report,
+        starts_seen: dict[NodeId, int],
+        wrong_states: int,
     ) -> None:
-        self.identity = identity = data_dir.identity
-        self.data_dir = data_dir
-        self.replica = replica
-        self.mesh = mesh
-        self.book = book
-        self.receiver = Receiver(environment.poller(), self.submit)
+        self.identity, self.data_dir, self.starts = opened.identity, opened.data_dir, opened.recovered.starts
+        self.replica, self.mesh = replica, mesh
+        self.encryption, self.access, self.add_plaintext = encryption, access, add_plaintext
+        self.has_caught_up = False  # with what was committed when this node found a leader (readiness.py)
+        self.counters = Counters(digest_differences=wrong_states)
+        self.timeline = Timeline(self.identity.node_id, replica.raft.configuration, environment.wall_ns)
+        self._event_log = EventLog(self.identity.node_id, self.counters, self.timeline)
+        self.spans = _make_spans(self.identity.node_id)  # None while tracing is off
+        watch = None if self.spans is None else self.spans.log.watch
+        self.loop = ReplicaLoop(replica, self, wall_ns=environment.wall_ns, watch=watch)
+        self._init_calls(config.limits)
+        self._init_storage(environment, opened, report_progress)
+        self._init_network(config, environment, opened, limits, starts_seen)
+
+    def _init_calls(self, limits: LimitsSection) -> None:
         self._write_places, self._read_places = Places(limits.max_in_flight), Places(limits.max_in_flight)
         self.rates = Rates(limits.max_rate)
         self._change_waits = ChangeWaits()
-        self.loop = ReplicaLoop(replica, self, wall_ns=environment.wall_ns)
-        self.spans = _make_spans(identity.node_id)  # None while tracing is off
-        if self.spans is not None:
-            self.loop.watch = self.spans.log.watch
-        self.wal = wal  # the committer writes it
-        self.snapshot_manager = SnapshotManager(
-            store,
-            identity.cluster_id,
-            wal.prune,
-            self._snapshot_step_done,
-            self._log_snapshot_event,
-            file_rows=environment.history_file_rows,
-            indexer=indexer,
-        )
-        self.refill = refill  # why this node does not vote; None once it does
-        self.refill_jobs = JobQueue(jobs_max=1)  # removes the marker from the disk
-        self._remove_refill_marker = remove_refill_marker
-        self.view = NodeView(self, starts)
-        self.counters = Counters()
-        self.timeline = Timeline(identity.node_id, replica.raft.configuration, environment.wall_ns)
         self.calls_under_way = 0
-        self.has_caught_up = False  # with what was committed when this node found a leader (readiness.py)
-        self._quiet_ticks_max = ping_interval_ticks
-        self._links_ticked = 0  # ticks that the links know of
         self.draining = False  # new calls are refused
-        self.more_metrics: Callable[[], Iterable[Any]] = tuple  # of what else runs in this process
         self.drained = trio.Event()  # set when the node drains and no call waits for an answer
-        self._forwarded = CallCount()
-        failures: dict[NodeId, RateLimitedLog] = {}
-        self.members = Members(
-            identity.directory_id,
-            replica.raft,
-            mesh,
-            book,
-            lambda peer: PeerLink(
-                peer,
-                environment=environment,
-                book=book,
-                receiver=self.receiver,
-                hello=self.view.hello,
-                is_new_single_node=lambda: replica.is_new_single_node,
-                connected=self._connected,
-                unreachable=self._unreachable,
-                refused=self._refused,
-                forwarded_max=limits.max_in_flight,
-                forwarded=self._forwarded,
-                ping_interval_ticks=ping_interval_ticks,
-                failures=failures,
-            ),
+
+    def _init_storage(self, environment: Environment, opened: Opened, report_progress: Report) -> None:
+        self.wal = opened.wal  # only the committer writes it
+        self.supplies = Supplies(opened.min_free_bytes)
+        self.snapshot_manager = SnapshotManager(
+            opened.store,
+            self.identity.cluster_id,
+            self.wal.prune,
+            self._snapshot_step_done,
+            self._event_log.add_snapshot_event,
+            file_rows=environment.history_file_rows,
+            indexer=opened.indexer,
+            report=report_progress,
+            fit=self.supplies.fit,
         )
+        self.refill = opened.refill  # why this node does not vote; None once it does
+        self.refill_jobs = JobQueue(jobs_max=1)  # removes the marker from the disk
+        self._remove_refill_marker = partial(remove_marker, environment.disk, self.data_dir.path)
+
+    def _init_network(
+        self,
+        config: Config,
+        environment: Environment,
+        opened: Opened,
+        limits: ConnectionLimits,
+        starts_seen: dict[NodeId, int],
+    ) -> None:
+        known = KnownPeers(opened.peers, starts_seen, log_start_not_saved, lambda peer: self.loop.post(PeerEnded(peer)))
+        self.book = book = AddressBook(dict(opened.addresses), known)
+        self.receiver = Receiver(environment.poller(), self.submit)
+        ping_interval_s = config.raft.election_timeout_s / 2
+        idle_checks_max = math.ceil(UNANSWERED_PINGS_MAX * ping_interval_s / CHECK_INTERVAL_S)
+        self.connections = Connections(
+            limits, peer_idle_checks_max=idle_checks_max, is_member=lambda peer: peer in book.addresses
+        )
+        self._ping_interval_ticks = round(ping_interval_s / tick_s(config))
+        self._links_ticked = 0  # how many ticks the links have seen
+        self._forwarded = CallCount()
+        make_link = partial(
+            PeerLink,
+            environment=environment,
+            book=book,
+            receiver=self.receiver,
+            hello=self.hello,
+            is_new_single_node=lambda: self.replica.is_new_single_node,
+            forwarded_max=config.limits.max_in_flight,
+            forwarded=self._forwarded,
+            ping_interval_ticks=self._ping_interval_ticks,
+            failures={},
+        )
+        report_version = partial(self.access.set_cluster_version, is_new_cluster=opened.is_empty)
+        self.members = Members(
+            self.identity.directory_id, self.replica.raft, self.mesh, book, self.connections, make_link, self.loop.post,
+            report_version,
+        )  # fmt: skip
         self.links = self.members.links
-        self.spare_appends = SpareAppends(replica.raft.is_spare, self._send_now)
-        book.known_peers.ended = self._ended
-        self.supplies = Supplies(min_free_bytes)
-        self.snapshot_manager.fit = self.supplies.fit
-        self._ignored = RateLimitedLog(log, trio.current_time)
-        self._not_received = RateLimitedLog(log, trio.current_time, lines_max=1)
+        self.spare_appends = SpareAppends(self.replica.raft.is_spare, self.members.send)
 
     # Calls in
 
@@ -244,9 +237,8 @@ class Node:
         if self.draining or self.forwarded_calls or self._change_waits.count:
             return 1
         replica = self.replica
-        return min(
-            replica.raft.ticks_until_heartbeat if replica.leads else replica.ticks_until_due, self._quiet_ticks_max
-        )
+        ticks = replica.raft.ticks_until_heartbeat if replica.leads else replica.ticks_until_due
+        return min(ticks, self._ping_interval_ticks)
 
     def read_snapshot(self, call: PendingCall, asked: ReadSnapshot) -> None:
         """Answer with a part of a snapshot's file, when it is read."""
@@ -272,22 +264,6 @@ class Node:
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
         self.spare_appends.send(messages)
-
-    def _send_now(self, messages: Sequence[PeerMessage]) -> None:
-        reached: dict[FrameSender, None] = {}
-        entries: Sequence[Entry] = ()
-        for message in messages:
-            link = self.links.get(message.to)
-            if link is None or (sender := link.sender) is None:
-                continue  # Raft counts on losses
-            # A leader sends the same entries to followers that are at the same index, in messages that differ in nothing else.
-            if not (entries and isinstance(message, AppendRequest) and message.entries is entries):
-                frame = encode_frame(ITEM, RAFT, 0, encode_message(message))
-                entries = message.entries if isinstance(message, AppendRequest) else ()
-            sender.push(frame)
-            reached[sender] = None
-        for sender in reached:
-            sender.flush()
 
     def reply(self, replies: Sequence[Reply]) -> None:
         self.calls_under_way -= len(replies)
@@ -337,40 +313,15 @@ class Node:
         sender.push_answer(FrameKind.ERROR, method, call_id, body)
 
     def observe(self, events: Sequence[ReplicaEvent]) -> None:
-        node_id = self.identity.node_id
         for event in events:
-            self.timeline.add_replica_event(event)
-            match event:
-                case RoleChanged():
-                    self.counters.count_role_change(event)
-                    log.info(
-                        "role_changed node=%s role=%s term=%d leader=%s last_index=%d why=%s",
-                        node_id, event.role.name.lower(), event.term, event.leader_id, event.last_index, event.reason,
-                    )  # fmt: skip
-                case LogTruncated():
-                    log.warning("log_truncated node=%s from_index=%d", node_id, event.from_index)
-                case LeadershipTransferAborted():
-                    log.warning("transfer_aborted node=%s target=%s", node_id, event.target)
-                case MessageIgnored():
-                    self._ignored.warning("message_ignored node=%s peer=%s why=%s", node_id, event.sender, event.reason)
-                case DigestsDiffer():
-                    self.counters.digest_differences += 1
-                    nodes = ",".join(event.nodes)
-                    log.error("digests_differ node=%s index=%d others=%s", node_id, event.index, nodes)
-                case AcknowledgedEntriesLost():
-                    log.error("log_forgotten node=%s leader=%s index=%d", node_id, event.leader_id, event.index)
-                case ConfigurationChanged(index=index, configuration=now):
-                    members = [",".join(sorted(some)) for some in (now.voters, now.voters_outgoing, now.learners)]
-                    log.info("configuration_changed node=%s index=%d voters=%s outgoing=%s learners=%s version=%d",
-                        node_id, index, *members, now.version)  # fmt: skip
-                    self.members.configuration_changed()
-                case Removed():
-                    raise NodeRemoved(event.sender, str(event.index))
-                case Refilled():
-                    log.info("refilled node=%s index=%d", node_id, event.index)
-                    self.refill_jobs.put(partial(end_refill, self._remove_refill_marker, self._refill_complete))
-                case _:
-                    assert_never(event)
+            self._event_log.add_replica_event(event)
+            if isinstance(event, ConfigurationChanged):
+                self.members.update_links()
+                self.members.close_refused_peers(self.hello())
+            elif isinstance(event, Removed):
+                raise NodeRemoved(event.sender, str(event.index))
+            elif isinstance(event, Refilled):
+                self.refill_jobs.put(partial(end_refill, self._remove_refill_marker, self._refill_complete))
 
     def keep(self, effects: Effects) -> None:
         if effects.snapshot_due is not None:
@@ -392,42 +343,35 @@ class Node:
                 link.reconnect()
         self.loop.post(event)
 
-    def _log_snapshot_event(self, happening: SnapshotEvent, index: LogIndex, words: str) -> None:
-        if happening in (SnapshotEvent.TAKEN, SnapshotEvent.GIVEN_UP):
-            self.counters.snapshot_ended(trio.current_time(), taken=happening is SnapshotEvent.TAKEN)
-        if happening is SnapshotEvent.NOT_RECEIVED:  # as often as a leader asks
-            self._not_received.warning("%s index=%d what=%r", happening.value, index, words)
-        else:
-            at = f"index={index} " if index else ""  # damage of a history file belongs to none
-            log.log(_LEVELS[happening], "%s %swhat=%r", happening.value, at, words)
-
-    def _connected(self, theirs: Hello) -> None:
-        self.members.record_version(theirs)
-        tells_clock = bool(theirs.features & Feature.CLOCK)
-        self.loop.post(PeerConnected(theirs.node_id, theirs.cluster_version_max, tells_clock))
-
-    def _unreachable(self, peer: NodeId) -> None:
-        self.loop.post(PeerUnreachable(peer))
-
-    def _refused(self, peer: NodeId) -> None:
-        """No process listens where a peer was. While it is still connected to this node, a firewall refuses, or its last messages are unread."""
-        if peer not in self.members.dialled_by:
-            self._ended(peer)
-
-    def _ended(self, peer: NodeId) -> None:
-        self.loop.post(PeerEnded(peer))
-
     # Views
+
+    def hello(self) -> Hello:
+        """Return how this node introduces itself, to peers and to clients alike."""
+        identity, raft, versions = self.identity, self.replica.raft, self.replica.versions
+        return Hello(
+            role=PeerRole.PEER,
+            cluster=identity.cluster,
+            cluster_id=identity.cluster_id,
+            node_id=identity.node_id,
+            directory_id=identity.directory_id,
+            boots=self.starts.boots,
+            nonces=self.starts.nonces,
+            refilling=raft.is_refilling,
+            copied=self.copied and raft.is_refilling,
+            software=f"bankd {__version__}",
+            leader_id=raft.leader_id or NodeId(""),
+            leader_address=self.book.address_of(raft.leader_id),
+            configuration_index=raft.configuration_index,
+            endpoints=self.members.endpoints(),
+            features=features_of(versions.newest) | (0 if self.spans is None else Feature.TRACE),
+            cluster_version_max=versions.newest,
+            cluster_version=raft.committed_version,
+        )
 
     @property
     def copied(self) -> bool:
         """Whether this node is refilled because its data directory is an older copy."""
         return self.refill is not None and self.refill.copied
-
-    @property
-    def cluster_version(self) -> int:
-        """The cluster version by this node's log, or by its peers: they know better while the log is behind."""
-        return max(self.replica.raft.configuration.version, self.members.cluster_version)
 
     @property
     def leader_link(self) -> PeerLink | None:

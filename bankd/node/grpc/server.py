@@ -11,7 +11,6 @@ within `limits.drain_timeout`, and then the node shuts down as one without gRPC 
 
 import logging
 from collections.abc import Callable, Iterable
-from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -84,15 +83,14 @@ async def serve_with_grpc(
     inner = attrs.evolve(environment, reload=AutoResetEvent())
     stopped = trio.Event()
 
-    def started(node: Node) -> None:
-        node.view.security = partial(server.add_plaintext, node.view.security)
-        on_started(node)
-
     async with trio.open_nursery() as tasks:
         tasks.start_soon(server.run)
         tasks.start_soon(server.refresh_certificate, environment.reload, inner.reload)
         tasks.start_soon(server.drain, shutdown, stopped)
-        await serve(config, inner, stopped, on_started=started, health=server.node_health)
+        await serve(
+            config, inner, stopped, on_started=on_started, health=server.node_health,
+            add_plaintext=server.add_plaintext, more_metrics=server.metrics,
+        )  # fmt: skip
         tasks.cancel_scope.cancel()
 
 
@@ -134,16 +132,20 @@ class _NodeServer:
             return Standing.UNDECIDED
         return Standing.REFUSED if node.access.rights_by(token, None) is None else Standing.HAS_RIGHTS
 
-    def add_plaintext(self, of_framed_port: Callable[[], SecurityStatus | None]) -> SecurityStatus | None:
+    def add_plaintext(self, status: SecurityStatus) -> SecurityStatus:
         """Return what the node reports about its own port, with the plain text at `listen.grpc` added."""
-        status, address = of_framed_port(), self._config.listen.grpc
-        if status is None or not address:
+        if not (address := self._config.listen.grpc):
             return status
         return attrs.evolve(
             status,
             remote_plaintext=status.remote_plaintext or not is_loopback(address),
             plaintext_clients=status.plaintext_clients + self._server.plaintext_clients,
         )
+
+    def metrics(self) -> Iterable[Any]:
+        from bankd.grpc_api.metrics import gateway_metrics  # loads the libraries of the pages
+
+        return gateway_metrics(self._handlers, self._health)
 
     def listen(self) -> None:
         """Raises AddressUnusable."""
@@ -188,15 +190,7 @@ class _NodeServer:
         before = ""
         async for _ in periodic(PROBE_INTERVAL_S):
             self._calls.follow_node()
-            if (node := self.node_health.node) is not None:
-                node.more_metrics = partial(_metrics, self._handlers, self._health)
             why = self.node_health.why_not_ready()
             if not why or before or not self._health.is_serving:
                 await self._health.set_serving(not why, why)
             before = why
-
-
-def _metrics(handlers: RpcHandlers, health: HealthService) -> Iterable[Any]:
-    from bankd.grpc_api.metrics import gateway_metrics  # loads the libraries of the pages
-
-    return gateway_metrics(handlers, health)

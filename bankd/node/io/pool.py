@@ -31,9 +31,10 @@ from bankd.process.descriptors import ConnectionLimits
 from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 from bankd.types import NodeId
 from bankd.wire.frames import FrameKind, encode_frame
-from bankd.wire.hello import PeerRole
+from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 
+CHECK_INTERVAL_S: Final = 1.0  # between two calls of `close_dead`
 STALLED_CHECKS_MAX: Final = 10
 MESH_IDLE_CHECKS_MAX: Final = 60  # the other node dials again when it has a message
 CLIENT_IDLE_CHECKS_MAX: Final = 600  # its next call connects again
@@ -47,6 +48,7 @@ class AcceptedConnection(Buffered, Protocol):
     """A connection after its handshake. Its reader sets `heard` when something arrives."""
 
     peer: NodeId | None  # None: a client
+    hello: Hello | None  # only a peer of Raft has one
     heard: bool
 
     @property

@@ -25,6 +25,7 @@ from bankd.cluster_view import Check, ClusterView, checks_of, unfinished_change,
 from bankd.errors import Code, Refusal
 from bankd.http.pages import Page, Request, Response
 from bankd.node.driver.timeline import TimelineEvent
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.monitor.health import Health
 from bankd.node.monitor.status_page import status_object
 from bankd.node.tasks.peer_status import peer_statuses
@@ -131,12 +132,12 @@ class Dashboard:
         if node is None:
             self._counts.clear()
             return
-        view = view_of_node(node.view.status(), await peer_statuses(node))
+        view = view_of_node(node_status(node), await peer_statuses(node))
         sample = self._measure(view)
         if not self._samples or abs(sample.time_ms - self._samples[-1].time_ms) >= SAMPLE_S * 1000:
             self._samples.append(sample)
         if self._readers:
-            self._cluster = _json(cluster_object(node.identity.node_id, view, node.view.members(), sample))
+            self._cluster = _json(cluster_object(node.identity.node_id, view, mesh_status(node), sample))
 
     def _measure(self, view: ClusterView) -> Sample:
         now_s, now_ms = trio.current_time(), self._wall_ns() // NS_PER_MS

@@ -1,6 +1,6 @@
 """Whether this process works, and whether clients should use it. Anyone may read the reasons, so they tell nothing secret."""
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -15,7 +15,7 @@ from bankd.node.driver.node import Node
 from bankd.node.tasks.progress import LongSteps
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
 from bankd.snapshot.start import tick_s
-from bankd.tls.chain import Certificate, why_expired
+from bankd.tls.chain import why_expired
 from bankd.types import NodeId
 
 STARTING: Final = Refusal(Code.UNAVAILABLE, "STARTING", "the node reads its data (try again later)", retryable=True)
@@ -33,7 +33,6 @@ class Health:
     node: Node | None = None
     is_stopping: bool = False
     long_steps: LongSteps = attrs.field(factory=LongSteps)
-    first_expiry: Callable[[], Certificate | None] = lambda: None  # In the chain of the node's certificate.
 
     def why_stuck(self) -> str:
         """Return why only a new start can help, or ""."""
@@ -55,7 +54,7 @@ class Health:
         raft, link = node.replica.raft, node.leader_link
         if node.draining or self.is_stopping:
             return "the node shuts down"
-        if expired := why_expired(self.first_expiry()):
+        if expired := why_expired(node.encryption.first_expiry()):
             return expired
         if raft.is_refilling:
             return "the node lost data, and a leader sends it again"

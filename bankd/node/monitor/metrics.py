@@ -13,7 +13,7 @@ from bankd.core.gossip.messages import MemberState
 from bankd.http.metrics import certificate_metrics, histogram_family
 from bankd.node.driver.counters import Counters
 from bankd.node.driver.node import Node
-from bankd.node.driver.view import UNSEEN
+from bankd.node.driver.view import UNSEEN, mesh_status, node_status
 from bankd.status import ClockStatus, ClockVerdict, MeshStatus, NodeStatus
 from bankd.tls.chain import Certificate
 from bankd.wire.methods import Method
@@ -45,7 +45,7 @@ GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (
 
 def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterator[Metric]:
     """`first_expiry` is the certificate that expires first in the chain of the node, if it has one."""
-    status = node.view.status()
+    status = node_status(node)
     yield InfoMetricFamily(
         "bank_node",
         "Name and version of this node.",
@@ -71,7 +71,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
         "Whether this node has room to store writes. With 0, another node must lead, and this one lags behind it.",
         node.supplies.takes_writes,
     )
-    clients, clients_max = node.view.clients()
+    clients, clients_max = node.connections.clients
     yield GaugeMetricFamily("bank_clients", "Clients that are connected.", clients)
     yield GaugeMetricFamily("bank_clients_max", "Clients that can be connected at a time.", clients_max)
     yield from certificate_metrics(first_expiry)
@@ -82,7 +82,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
             node.snapshot_manager.newest_time_ns / NS_PER_S,
         )
     yield from _clock(node.replica.clock_status)
-    mesh = node.view.members()
+    mesh = mesh_status(node)
     yield from _peers(status, mesh)
     yield _members(mesh)
     yield from _counted(node.counters)
@@ -93,7 +93,6 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield histogram_family(
         "bank_event_loop_delay_seconds", "How late the clock's ticks ran.", node.counters.event_loop_delay
     )
-    yield from node.more_metrics()
 
 
 def _clock(clock: ClockStatus) -> Iterator[Metric]:

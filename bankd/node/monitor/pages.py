@@ -1,19 +1,22 @@
 """The pages of a node (bankd/http/pages.py says how to add one), and the HTTP side that serves them from the start of the process on."""
 
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
+from itertools import chain
 
 import anyio
 import trio
 from anyio.abc import ByteStream
+from prometheus_client import Metric
 
 from bankd.auth.roles import Rights
 from bankd.http.metrics import metrics_page
 from bankd.http.pages import Page, Request, Response, json_response, refuse, text_response
 from bankd.http.server import HttpServer
 from bankd.node.admission.access import Access
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.encryption import Encryption
 from bankd.node.monitor.dashboard import Dashboard, static_pages
 from bankd.node.monitor.health import STARTING, Health
@@ -25,15 +28,20 @@ from bankd.tls.names import CertificateName
 log = logging.getLogger("bankd.node.pages")
 
 
-def node_pages(health: Health, encryption: Encryption, dashboard: Dashboard) -> Mapping[str, Page]:
+def node_pages(
+    health: Health, dashboard: Dashboard, more_metrics: Callable[[], Iterable[Metric]]
+) -> Mapping[str, Page]:
     def status(request: Request) -> Response:
         if health.node is None:
             return refuse(STARTING)
-        view = health.node.view
-        return json_response(status_object(view.status(), view.members()))
+        return json_response(status_object(node_status(health.node), mesh_status(health.node)))
 
     def events(request: Request) -> Response:
         return refuse(STARTING) if health.node is None else Response(dashboard.follow(), "text/event-stream")
+
+    def metrics() -> Iterable[Metric]:
+        node = health.node
+        return () if node is None else chain(node_metrics(node, node.encryption.first_expiry()), more_metrics())
 
     return {
         **static_pages(),
@@ -41,9 +49,7 @@ def node_pages(health: Health, encryption: Encryption, dashboard: Dashboard) -> 
         "/livez": lambda request: _verdict(health.why_stuck()),
         "/readyz": lambda request: _verdict(health.why_not_ready()),
         "/status": status,
-        "/metrics": metrics_page(
-            lambda: () if health.node is None else node_metrics(health.node, encryption.first_expiry())
-        ),
+        "/metrics": metrics_page(metrics),
     }
 
 
@@ -59,6 +65,7 @@ async def serving_pages(
     access: Access,
     health: Health,
     wall_ns: Callable[[], int],
+    more_metrics: Callable[[], Iterable[Metric]],
 ) -> AsyncIterator[None]:
     """Serve the pages while the block runs. If `listen` returns None, the process is about to end.
 
@@ -71,7 +78,7 @@ async def serving_pages(
         return access.rights_by(token, owner)
 
     dashboard = Dashboard(health, wall_ns)
-    server = HttpServer(node_pages(health, encryption, dashboard), find_rights, encryption.accepting_context)
+    server = HttpServer(node_pages(health, dashboard, more_metrics), find_rights, encryption.accepting_context)
     log.info("pages_served address=%s", address)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dashboard.run)

@@ -59,17 +59,22 @@ PEERS_MAX: Final = 1000
 class KnownPeers:
     """What one process knows of the others. Its driver does the jobs of `jobs`, which write PEERS.
 
-    `believed` holds the peers that this node has believed, with the number of starts that each had seen. `tell` reports why a start could not be
-    written.
+    `believed` holds the peers that this node has believed, with the number of starts that each had seen. `warn` reports why a start could not be
+    written. `ended` is called when a later start of a peer shows that the one before has ended.
     """
 
-    def __init__(self, peers: PeerStarts, believed: dict[NodeId, int], tell: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        peers: PeerStarts,
+        believed: dict[NodeId, int],
+        warn: Callable[[str], None],
+        ended: Callable[[NodeId], None],
+    ) -> None:
         self.jobs = JobQueue(jobs_max=1)
-        # Called when a later start shows that the one before has ended.
-        self.ended: Callable[[NodeId], None] = lambda peer: None
+        self._ended = ended
         self._peers = peers
         self._believed = believed
-        self._tell = tell
+        self._warn = warn
         self._known = dict(peers.seen)
         self._news: dict[NodeId, Start] = {}
 
@@ -89,7 +94,7 @@ class KnownPeers:
         self._known[peer] = self._news[peer] = start
         self.jobs.put(self._write)
         if known is not None:
-            self.ended(peer)
+            self._ended(peer)
 
     def handle_refusal(self, peer: NodeId, refusal: Refusal, ours: Hello, *, is_new_single_node: bool) -> None:
         """Find out whether a peer refused this node because it lost data or was removed. `is_new_single_node`: it is the only voter, and has no
@@ -115,7 +120,7 @@ class KnownPeers:
             yield from blocking(lambda: self._peers.note(news))
         except DiskFull as error:
             self._news = news | self._news
-            self._tell(str(error))
+            self._warn(str(error))
 
 
 def end_refill(remove_marker: Callable[[], None], post: Callable[[RefillMarkerRemoved], None]) -> Work[None]:

@@ -13,7 +13,7 @@ from bankd.node.io.sender import FrameSender
 from bankd.types import NodeId
 from bankd.wire.frames import Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.gossip_codec import decode_gossip_message
-from bankd.wire.hello import PeerRole
+from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 
 
@@ -24,6 +24,7 @@ class GossipReceiver:
     is_client = False
     has_rights = True
     request_bytes = 0
+    hello: Hello | None = None
 
     def __init__(
         self,

@@ -17,7 +17,7 @@ Limits: a node that led a minority while it was removed, and had started a chang
 The others accept it as an unlisted peer. It cannot win an election, and does not learn that it was removed.
 """
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import attrs
@@ -26,46 +26,77 @@ import trio
 from bankd.core.gossip.core import Mesh
 from bankd.core.gossip.messages import LIVE_STATES, MemberRole
 from bankd.core.raft.core import Raft
+from bankd.core.raft.messages import AppendRequest, Entry
 from bankd.core.replica import refusals
-from bankd.core.replica.events import ChangeCall, ReplyTo
+from bankd.core.replica.events import ChangeCall, Event, PeerConnected, PeerEnded, PeerMessage, PeerUnreachable, ReplyTo
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Refusal
+from bankd.node.io.pool import Connections
+from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.links import PeerLink
 from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
-from bankd.wire.hello import Hello
+from bankd.wire.frames import ITEM, encode_frame
+from bankd.wire.hello import Endpoint, Feature, Hello
+from bankd.wire.methods import RAFT
+from bankd.wire.raft_codec import encode_message
 from bankd.wire.requests import ChangeMembers
 
 VERSIONS_MAX: Final = 1_000  # nodes whose programs are remembered
+ENDPOINTS_MAX: Final = 9  # in a Hello, whose size is limited
 
 
+@attrs.define(eq=False)
 class Members:
-    """`links` is a live view: by peer, those that this node keeps."""
+    """The links to the other nodes (`links`, a live view by peer), and what this node learns from their Hellos.
 
-    def __init__(
-        self,
-        directory_id: DirectoryId,
-        raft: Raft,
-        mesh: Mesh,
-        book: AddressBook,
-        make_link: Callable[[NodeId], PeerLink],
-    ) -> None:
-        self.links: dict[NodeId, PeerLink] = {}
-        self.close_refused_peers: Callable[[], None] = lambda: None  # the acceptor sets both
-        self.dialled_by: Set[NodeId] = frozenset()  # a live view of the peers that are connected to this node
-        self._directory_id = directory_id
-        self._raft = raft
-        self._mesh = mesh
-        self._book = book
-        self._make_link = make_link
-        self._versions: dict[
-            NodeId, int
-        ] = {}  # the newest cluster version that each node reads, the last heard one last
-        self.cluster_version = CLUSTER_VERSION_FIRST  # the highest one that another node knows to be committed
-        self._scopes: dict[NodeId, trio.CancelScope] = {}
-        self._nursery: trio.Nursery | None = None
+    `make_link` is `PeerLink` with all arguments bound but the peer and the callbacks for its state. `post` hands an
+    event to the replica. `report_version` gets `cluster_version` whenever that may have changed.
+    """
+
+    _directory_id: DirectoryId
+    _raft: Raft
+    _mesh: Mesh
+    _book: AddressBook
+    _connections: Connections
+    _make_link: Callable[..., PeerLink]
+    _post: Callable[[Event], None]
+    _report_version: Callable[[int], None]
+    links: dict[NodeId, PeerLink] = attrs.field(init=False, factory=dict)
+    # The newest cluster version that each node reads. The node that was heard last comes last.
+    _versions: dict[NodeId, int] = attrs.field(init=False, factory=dict)
+    _peers_version: int = attrs.field(init=False, default=CLUSTER_VERSION_FIRST)  # the highest that a peer committed
+    _scopes: dict[NodeId, trio.CancelScope] = attrs.field(init=False, factory=dict)
+    _nursery: trio.Nursery | None = attrs.field(init=False, default=None)
+
+    def __attrs_post_init__(self) -> None:
         self.update_links()
+
+    @property
+    def cluster_version(self) -> int:
+        """The cluster version by this node's log, or by its peers: they know better while the log is behind."""
+        return max(self._raft.configuration.version, self._peers_version)
+
+    def serving(self) -> list[tuple[NodeId, str]]:
+        """Return the members and their addresses, voters first. A node that waits to be added asks the mesh."""
+        book = self._book
+        if book.addresses:
+            voters = self._raft.configuration.voters
+            members = sorted(book.addresses, key=lambda node_id: (node_id not in voters, node_id))
+            return [(node_id, book.address_of(node_id)) for node_id in members]
+        claims = [member.claim for _, member in sorted(self._mesh.members.items())]
+        return [
+            (claim.node_id, claim.address)
+            for claim in claims
+            if claim.role is MemberRole.VOTER and claim.state in LIVE_STATES
+        ]
+
+    def endpoints(self) -> tuple[Endpoint, ...]:
+        """Return the addresses that clients can connect to."""
+        return tuple(Endpoint(node_id, address) for node_id, address in self.serving()[:ENDPOINTS_MAX])
+
+    # Links
 
     async def run(self) -> None:
         """Keep the links up until cancelled."""
@@ -77,20 +108,18 @@ class Members:
         finally:
             self._nursery = None  # the loop continues for a moment, and may see another configuration
 
-    def configuration_changed(self) -> None:
-        """Another configuration is in force."""
-        self.update_links()
-        self.close_refused_peers()
-
     def update_links(self) -> None:
         """Keep exactly the links to nodes that may be members now, and to unlisted peers."""
         raft, book = self._raft, self._book
+        self._report_version(self.cluster_version)
         for new in book.set_members(raft.possible_members, dict(raft.configuration.directory_ids)):
             if (heard := self._mesh.members.get(new)) is not None:
                 book.record_advertised(new, heard.claim.directory_id, heard.claim.address)
         wanted = {*book.addresses, *book.unlisted_peers} - {raft.node_id}
         for peer in sorted(wanted - self.links.keys()):
-            self.links[peer] = self._make_link(peer)
+            self.links[peer] = self._make_link(
+                peer, connected=self._connected, unreachable=self._unreachable, refused=self._refused
+            )
             self._start(peer)
         for peer in sorted(self.links.keys() - wanted):
             del self.links[peer]
@@ -106,7 +135,51 @@ class Members:
         with scope:
             await link.run()
 
+    def send(self, messages: Sequence[PeerMessage]) -> None:
+        """Send Raft messages, with one flush for each connection."""
+        reached: dict[FrameSender, None] = {}
+        entries: Sequence[Entry] = ()
+        for message in messages:
+            link = self.links.get(message.to)
+            if link is None or (sender := link.sender) is None:
+                continue  # Raft counts on losses
+            # A leader sends the same entries to followers that are at the same index, in messages that differ in nothing else.
+            if not (entries and isinstance(message, AppendRequest) and message.entries is entries):
+                frame = encode_frame(ITEM, RAFT, 0, encode_message(message))
+                entries = message.entries if isinstance(message, AppendRequest) else ()
+            sender.push(frame)
+            reached[sender] = None
+        for sender in reached:
+            sender.flush()
+
+    def _connected(self, theirs: Hello) -> None:
+        self.record_version(theirs)
+        self._post(PeerConnected(theirs.node_id, theirs.cluster_version_max, bool(theirs.features & Feature.CLOCK)))
+
+    def _unreachable(self, peer: NodeId) -> None:
+        self._post(PeerUnreachable(peer))
+
+    def _refused(self, peer: NodeId) -> None:
+        """No process listens at a peer's address, so it has ended, unless it is still connected to this node.
+
+        In that case a firewall refuses the connection, or the peer's last messages are still unread.
+        """
+        if peer not in self._connections.peers:
+            self._post(PeerEnded(peer))
+
     # Peers that connect
+
+    def close_refused_peers(self, ours: Hello) -> None:
+        """Close each peer whose Hello would be refused now. It dials again, and the refusal says why.
+
+        The leader stays connected: one that was removed transfers its leadership first.
+        """
+        for connection in self._connections:
+            theirs = None if connection.peer == self._raft.leader_id else connection.hello
+            if theirs is not None and self._book.check_hello(ours, theirs) is not None:
+                connection.sender.close()
+        for link in self.links.values():
+            link.close_if_too_old()
 
     def peer_accepted(self, theirs: Hello) -> None:
         """A peer has connected, and its Hello was accepted."""
@@ -120,7 +193,8 @@ class Members:
 
     def record_version(self, theirs: Hello) -> None:
         """Remember what a node reads, in case it is to be added, and which version the cluster has."""
-        self.cluster_version = max(self.cluster_version, theirs.cluster_version)
+        self._peers_version = max(self._peers_version, theirs.cluster_version)
+        self._report_version(self.cluster_version)
         self._versions.pop(theirs.node_id, None)
         self._versions[theirs.node_id] = theirs.cluster_version_max
         if len(self._versions) > VERSIONS_MAX:
@@ -132,9 +206,9 @@ class Members:
         heard = self._mesh.members.get(theirs.node_id)
         return told.get(theirs.node_id) or ("" if heard is None else heard.claim.address)
 
-    def keep_unlisted_peers(self, peers: Iterable[NodeId]) -> None:
-        """Forget the unlisted peers that are not among `peers`, the connected ones, and update the links."""
-        self._book.keep_unlisted_peers(set(peers))
+    def forget_disconnected_peers(self) -> None:
+        """Forget the unlisted peers that are no longer connected, and update the links."""
+        self._book.keep_unlisted_peers(self._connections.peers)
         self.update_links()
 
     # Changes

@@ -5,7 +5,6 @@ side closes that connection and no other (tests/FAULTS.md, N08, N09).
 """
 
 import logging
-import math
 from functools import partial
 from typing import Final, assert_never
 
@@ -14,25 +13,22 @@ from trio_util import periodic
 
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
 from bankd.node.admission import audit
-from bankd.node.admission.access import Access
 from bankd.node.admission.audit import AuditTrail
 from bankd.node.admission.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.node.driver.node import Node
 from bankd.node.io.buffers import share_bytes
-from bankd.node.io.encryption import AcceptedStream, Encryption
+from bankd.node.io.encryption import AcceptedStream
 from bankd.node.io.error_text import describe_error, peer_host, quoted
 from bankd.node.io.fair_queue import Work
 from bankd.node.io.handshake import receive_first_frames
-from bankd.node.io.pool import UNANSWERED_PINGS_MAX, Connections, own_time, send_goaway
+from bankd.node.io.pool import CHECK_INTERVAL_S, own_time, send_goaway
 from bankd.node.io.sender import FrameSender
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import Transport
 from bankd.node.peers.gossip_receiver import GossipReceiver
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.requests import Connection
-from bankd.process.descriptors import ConnectionLimits
 from bankd.process.logging_setup import RateLimitedLog
-from bankd.status import SecurityStatus
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import (
@@ -52,7 +48,6 @@ log = logging.getLogger("bankd.node.acceptor")
 
 HANDSHAKE_S: Final = 5.0  # then a connection without a Hello is closed
 OUTBOX_BYTES_MAX: Final = 8 * 1024 * 1024  # answers that one connection may leave unread
-CHECK_INTERVAL_S: Final = 1.0
 UNLISTED_PEERS_MAX: Final = (
     16  # a node that was down for long meets the members that were added since; few clusters have as many
 )
@@ -77,32 +72,11 @@ TOO_MANY_UNLISTED: Final = Refusal(
 class Acceptor:
     """The incoming connections of one node."""
 
-    def __init__(
-        self,
-        node: Node,
-        gossiper: Gossiper,
-        encryption: Encryption,
-        access: Access,
-        limits: ConnectionLimits,
-        *,
-        ping_interval_s: float,
-    ) -> None:
-        idle_checks_max = math.ceil(UNANSWERED_PINGS_MAX * ping_interval_s / CHECK_INTERVAL_S)
-        self.connections = Connections(
-            limits, peer_idle_checks_max=idle_checks_max, is_member=lambda peer: peer in node.book.addresses
-        )
-        self._node = node
-        self._gossiper = gossiper
-        self._encryption = encryption
-        self._access = access
+    def __init__(self, node: Node, gossiper: Gossiper) -> None:
+        self._node, self._gossiper = node, gossiper
+        self._connections, self._encryption, self._access = node.connections, node.encryption, node.access
         self._warn = RateLimitedLog(log, trio.current_time).warning
         self._audit_logs = [RateLimitedLog(audit.log, trio.current_time) for _ in range(2)]
-        node.members.close_refused_peers = self.close_refused_peers
-        node.members.dialled_by = self.connections.peers
-        node.view.security = self.security_status
-        node.view.clients = lambda: self.connections.clients
-        access.cluster_version = lambda: node.cluster_version
-        node.access = access
 
     async def serve(self, stream: Transport) -> None:
         """Own one connection until either side ends it.
@@ -121,66 +95,40 @@ class Acceptor:
     async def check_connections(self) -> None:
         """Once a second until cancelled, close connections that are dead or not allowed any more, and tell clients when members
         have new addresses."""
-        known, had_places = self._node.view.endpoints(), True
+        known, had_places = self._node.members.endpoints(), True
         async for _ in periodic(CHECK_INTERVAL_S):
             self._fit_memory()
-            self.connections.close_dead()
+            self._connections.close_dead()
             self._node.rates.forget_idle(trio.current_time())
-            shortage = clients_shortage(*self.connections.clients)
+            shortage = clients_shortage(*self._connections.clients)
             if shortage is not None and had_places:
                 log.warning("places_for_clients why=%r", f"this node {shortage.text}")
             had_places = shortage is None
-            self.close_refused_peers()
-            self._node.members.keep_unlisted_peers(self.connections.peers)
-            if (endpoints := self._node.view.endpoints()) != known:
+            self._node.members.close_refused_peers(self._node.hello())
+            self._node.members.forget_disconnected_peers()
+            if (endpoints := self._node.members.endpoints()) != known:
                 known = endpoints
                 self._send_new_addresses()
 
     def _fit_memory(self) -> None:
-        self.connections.fit_memory(share_bytes(self._node.supplies.memory.min_bytes * MEMORY_LEFT_SHARE))
-
-    def security_status(self) -> SecurityStatus:
-        """What this node accepts now, and which connections are not encrypted."""
-        plain = [connection.peer for connection in self.connections if connection.sender.tls is None]
-        links = [peer for peer, link in self._node.links.items() if link.connected and not link.encrypted]
-        return SecurityStatus(
-            tls_mode=self._encryption.mode,
-            auth=self._access.mode,
-            remote_plaintext=self._encryption.takes_remote_plaintext,
-            plaintext_peers=tuple(sorted({*filter(None, plain), *links})),
-            plaintext_clients=plain.count(None),
-        )
-
-    def close_refused_peers(self) -> None:
-        """Close each peer whose Hello would be refused now. It dials again, and the refusal says why.
-
-        The leader stays connected: one that was removed transfers its leadership first.
-        """
-        node = self._node
-        ours, leader_id = node.view.hello(), node.replica.raft.leader_id
-        for connection in self.connections:
-            hello = connection.hello if isinstance(connection, Connection) and connection.peer != leader_id else None
-            if hello is not None and node.book.check_hello(ours, hello) is not None:
-                connection.sender.close()
-        for link in node.links.values():
-            link.close_if_too_old()
+        self._connections.fit_memory(share_bytes(self._node.supplies.memory.min_bytes * MEMORY_LEFT_SHARE))
 
     def _send_new_addresses(self) -> None:
         """Send clients a new Hello: a client that stays with this node for long needs current addresses when the node ends."""
-        hello = encode_hello(self._node.view.hello())
-        for connection in self.connections:
+        hello = encode_hello(self._node.hello())
+        for connection in self._connections:
             if connection.role is PeerRole.CLIENT:
                 connection.sender.push(hello)
                 connection.sender.flush()
 
     def send_goaway(self) -> None:
         """Ask every connection to send its new requests elsewhere."""
-        for connection in self.connections:
+        for connection in self._connections:
             send_goaway(connection.sender)
 
     def finish(self) -> None:
         """End every connection once its queued answers are sent."""
-        for connection in self.connections:
+        for connection in self._connections:
             connection.sender.finish()
 
     async def _handshake_and_run(self, stream: Transport) -> None:
@@ -188,7 +136,7 @@ class Acceptor:
         connection: Connection | GossipReceiver | None = None
         host = peer_host(stream)
         self._fit_memory()  # the first check may have come before the memory was known
-        with self.connections.handshaking(HANDSHAKE_S, host) as place:
+        with self._connections.handshaking(HANDSHAKE_S, host) as place:
             accepted = await self._encryption.accept(stream, partial(self._do_in_turn, place, host))
             connection = await self._handshake(accepted, decoder)
         if place.cancelled_caught:
@@ -198,7 +146,7 @@ class Acceptor:
         try:
             await connection.run()
         finally:
-            self.connections.remove(connection)
+            self._connections.remove(connection)
 
     async def _do_in_turn(self, place: trio.CancelScope, host: str, work: Work) -> None:
         """Do the work of a handshake."""
@@ -214,7 +162,7 @@ class Acceptor:
         theirs = decode_hello(frames[0])
         if len(frames) > 1:
             raise ProtocolError("frames after the Hello before it was answered")
-        ours = self._node.view.hello()
+        ours = self._node.hello()
         caller = self._caller_of(stream, theirs)
         refusal = self._encryption.check_hello(stream, theirs) or self._check_hello(stream, ours, theirs, caller)
         if refusal is not None:
@@ -230,7 +178,7 @@ class Acceptor:
             refusal = check_hello(ours, theirs) or self._access.check_hello(theirs)
             rights = self._access.rights_of(stream, theirs)
             has_rights = rights is None or rights() is not None
-            if refusal is None and not self.connections.make_room_for_client(caller, has_rights=has_rights):
+            if refusal is None and not self._connections.make_room_for_client(caller, has_rights=has_rights):
                 return TOO_MANY_CONNECTIONS
             return refusal
         if theirs.role is PeerRole.PEER:
@@ -238,7 +186,7 @@ class Acceptor:
             if refusal is None:
                 return self._check_unlisted(theirs.node_id)
             # A node restored from an older copy refills, unless the original is connected: then two nodes run under one id.
-            is_double = refusal.reason == OLDER_COPY and theirs.node_id in self.connections.peers
+            is_double = refusal.reason == OLDER_COPY and theirs.node_id in self._connections.peers
             return directory_in_use(theirs.node_id) if is_double else refusal
         refusal = check_hello(ours, theirs, known=self._node.book.known_start(theirs.node_id))
         if refusal is None and not theirs.cluster_id:  # it joins: as a member it would be refused
@@ -248,7 +196,7 @@ class Acceptor:
     def _check_unlisted(self, peer: NodeId) -> Refusal | None:
         """Refuse a peer that says it was added lately, if there are too many. In plain text, anyone can say so."""
         book = self._node.book
-        unlisted = (self.connections.peers | book.unlisted_peers.keys()) - book.addresses.keys()
+        unlisted = (self._connections.peers | book.unlisted_peers.keys()) - book.addresses.keys()
         is_new = peer not in book.addresses and peer not in unlisted
         return TOO_MANY_UNLISTED if is_new and len(unlisted) >= UNLISTED_PEERS_MAX else None
 
@@ -260,7 +208,7 @@ class Acceptor:
         sender.push(encode_hello(ours))
         sender.flush()
         connection = self._make_connection(stream, sender, decoder, theirs)
-        self.connections.add(connection)
+        self._connections.add(connection)
         return connection
 
     def _caller_of(self, stream: trio.abc.Stream, theirs: Hello) -> str:

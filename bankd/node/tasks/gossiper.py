@@ -8,6 +8,7 @@ costs one connection; nothing that a peer sends makes the gossiper raise.
 """
 
 import logging
+from collections.abc import Mapping
 from typing import Final, assert_never
 
 import trio
@@ -49,7 +50,7 @@ LEAVE_S_MAX: Final = 0.5  # to send the last messages
 CHANGES_MAX: Final = 50  # logged in a second, as when a whole site starts
 
 
-def make_mesh(config: Config, identity: Identity, addresses: dict[NodeId, str], random: Random) -> Mesh:
+def make_mesh(config: Config, identity: Identity, addresses: Mapping[NodeId, str], random: Random) -> Mesh:
     """This node's part in the mesh. It seeks the others at `addresses`, and at those that its configuration file says to join."""
     local = Claim(
         node_id=identity.node_id,

@@ -35,6 +35,7 @@ from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail, Note
 from bankd.node.driver.calls import PendingCall, answer_bytes
 from bankd.node.driver.node import SHUTTING_DOWN, Node
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.receiver import Reader
 from bankd.node.io.sender import FrameSender
 from bankd.node.peers.links import PeerLink
@@ -298,9 +299,9 @@ class Connection:
             case ReadSnapshot():
                 self._node.read_snapshot(call, request)
             case GetNodeStatus():
-                self._node.answer(call, self._node.view.status())
+                self._node.answer(call, node_status(self._node))
             case GetMembers():
-                self._node.answer(call, self._node.view.members())
+                self._node.answer(call, mesh_status(self._node))
 
     def _follow(self, frame: Frame) -> Note | None:
         """Return what else takes the answer to a call: the log of operators' actions, the call's span, or both."""

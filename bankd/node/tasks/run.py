@@ -55,11 +55,11 @@ async def run_tasks(
     node: Node,
     worker_thread: WorkerThread,
     gossiper: Gossiper,
-    acceptor: Acceptor,
     listeners: Listeners,
     shutdown: trio.Event,
     on_started: Callable[[Node], None],
 ) -> None:
+    acceptor = Acceptor(node, gossiper)
     async with trio.open_nursery() as core:
         core.start_soon(node.loop.run)
         core.start_soon(_tick, node, tick_s(config))

@@ -1,6 +1,6 @@
 """How a simulated process chooses its peers, with the product's own address book and handshake (node/tasks/acceptor.py, links.py)."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
@@ -16,9 +16,16 @@ class Peers:
     """`believed_starts`: how often this node has started, as its peers say. It outlives the process."""
 
     def __init__(
-        self, name: NodeId, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int], *, tells_clock: bool
+        self,
+        name: NodeId,
+        opened: Opened,
+        replica: Replica,
+        believed_starts: dict[NodeId, int],
+        ended: Callable[[NodeId], None],
+        *,
+        tells_clock: bool,
     ) -> None:
-        self.known = KnownPeers(opened.peers, believed_starts, lambda words: None)
+        self.known = KnownPeers(opened.peers, believed_starts, lambda words: None, ended)
         self._name = name
         self._features = Feature.CLOCK if tells_clock else NO_FEATURES
         self._replica = replica

@@ -80,8 +80,11 @@ class Process:
     ) -> None:
         """`later` and `disk_later` call something in this process after a delay, unless the process has ended by then."""
         self.replica = replica
-        self.peers = Peers(machine.name, opened, replica, believed_starts, tells_clock=machine.tells_clock)
-        self.peers.known.ended = lambda peer: self._later(0, self.receive, PeerEnded(peer))
+
+        def ended(peer: NodeId) -> None:
+            self._later(0, self.receive, PeerEnded(peer))
+
+        self.peers = Peers(machine.name, opened, replica, believed_starts, ended, tells_clock=machine.tells_clock)
         self._machine = machine
         self._context = context
         self._later = partial(later, self)

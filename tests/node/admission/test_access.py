@@ -14,6 +14,7 @@ from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import ConfigInvalid
 from bankd.node.admission.access import FILE_BYTES_MAX, Access
+from bankd.node.driver.view import node_status
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
@@ -153,7 +154,7 @@ def test_tokens_are_required_only_once_every_node_checks_calls(certificates, tok
         await install(world, CLUSTER_VERSION_NEWEST)
         unknown = [await connect(world, certificates, node_id) for node_id in NODES]
         assert [await reason(caller, Method.GET_MEMBERS) for caller in unknown] == [""] * 3
-        assert {world.node(node_id).view.status().security.auth for node_id in NODES} == {"waiting"}
+        assert {node_status(world.node(node_id)).security.auth for node_id in NODES} == {"waiting"}
         assert caplog.text.count("unknown_callers_allowed why='auth.required counts after bankctl cluster upgrade") == 3
 
         operator = await connect(world, certificates, await world.wait_leader(), TOKENS[Role.OPERATOR])
@@ -184,7 +185,7 @@ async def install(world, reads):
 
 
 async def wait_version(world, version):
-    await world.wait_until(lambda: all(world.node(node_id).cluster_version >= version for node_id in NODES))
+    await world.wait_until(lambda: all(world.node(node_id).members.cluster_version >= version for node_id in NODES))
 
 
 def test_node_that_is_no_member_cannot_forward_calls(certificates, tokens):
@@ -196,9 +197,10 @@ def test_node_that_is_no_member_cannot_forward_calls(certificates, tokens):
         leader = await world.wait_leader()
         await wait_version(world, CLUSTER_VERSION_NEWEST)
         member = next(node_id for node_id in NODES if node_id != leader)
+        view = world.node(member).hello()
+        await world.hosts[member].kill()  # it would dial again, and replace the connection that has its name
         for name, expected in (("n9", "NOT_LEADER"), (member, "")):
             caller = await dial_tls(world, certificates.credentials(node(name, CLUSTER)), leader)
-            view = world.node(member).view.hello()
             hello = attrs.evolve(view, node_id=name, configuration_index=view.configuration_index + 9)
             assert await greet(caller, hello) == ""
             assert await reason(caller, *CREATE, flags=FLAG_HOPPED) == expected
@@ -247,7 +249,7 @@ def test_file_of_callers_that_is_being_copied_refuses_no_caller(tokens):
     """`tar` and `scp` make it empty first, and a long one comes in pieces."""
     text = tokens.read_text()
     access = Access(Config(NodeSection("n1"), ClusterSection("main"), auth=AuthSection(str(tokens))))
-    access.is_new_cluster = True
+    access.set_cluster_version(1, is_new_cluster=True)
     for moment in (None, "", text[: text.index("[teller]")], text.replace("[reader]", "[auditor]")):
         tokens.unlink() if moment is None else tokens.write_text(moment)
         with suppress(ConfigInvalid):

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from bankd.node.admission.supplies import RELIEF, Supplies, Supply, clients_shortage
+from bankd.node.driver.view import node_status
 from bankd.node.monitor.health import Health
 from bankd.node.tasks.supply_watch import TRANSFER_INTERVAL_S
 from bankd.process.memory import Memory
@@ -88,7 +89,7 @@ async def test_node_warns_in_its_log_and_its_status_before_it_refuses_writes(wor
     leader = await world.wait_leader()
     leave(world.hosts[leader], resource, 1.5)
     await trio.sleep(2)
-    [shortage] = world.node(leader).view.status().shortages
+    [shortage] = node_status(world.node(leader)).shortages
     assert (shortage.resource, shortage.refuses_writes) == (resource, False)
     [line] = [line for line in caplog.messages if line.startswith(f"{resource}_space enough=True")]
     assert f"this node {shortage.text}" in line
@@ -160,7 +161,7 @@ async def test_follower_without_room_stores_no_writes_until_it_has_some(world, r
         health = Health(world.hosts[full].config, node)
         assert await reason(caller, Method.GET_BALANCE, codec.encode_get_balance("a", Stale())) == ""
         assert await reason(caller, Method.GET_BALANCE, codec.encode_get_balance("a0", Stale())) == "ACCOUNT_NOT_FOUND"
-        assert "stores no more writes" in node.view.status().shortages[0].text
+        assert "stores no more writes" in node_status(node).shortages[0].text
         assert health.why_not_ready() == "the node has no room for new writes, so its data is old"
         leave(world.hosts[full], resource, 2)
         await trio.sleep(5)

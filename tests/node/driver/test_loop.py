@@ -68,9 +68,9 @@ class Quick:
     def close(self): ...
 
 
-def make(outside, *, on_the_spot=True, fails=False):
+def make(outside, *, on_the_spot=True, fails=False, watch=None):
     name = "n1"
-    loop = ReplicaLoop(Group([name]).replicas[name], outside, wall_ns=lambda: 1)
+    loop = ReplicaLoop(Group([name]).replicas[name], outside, wall_ns=lambda: 1, watch=watch)
     committers = []
 
     def commit(on_durable, on_failed):
@@ -93,8 +93,7 @@ def make(outside, *, on_the_spot=True, fails=False):
     ids=["in a turn", "in an inline sync", "on the thread", "after an inline sync", "on the way back from the thread"],
 )
 async def test_failure_is_raised_by_the_loop_and_not_in_the_task_that_posted(outside, on_the_spot, fails, error):
-    loop, _ = make(outside, on_the_spot=on_the_spot, fails=fails)
-    loop.watch = outside.watch
+    loop, _ = make(outside, on_the_spot=on_the_spot, fails=fails, watch=outside.watch)
     for _ in range(TICKS):
         loop.post_now([TICKED])
         await wait_all_tasks_blocked()  # what came from the thread

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from bankd.errors import Code, Refusal
+from bankd.node.driver.view import node_status
 from bankd.node.tasks.run import AGE_REFRESH_S
 from bankd.storage.log.records import SECTOR_BYTES
 from bankd.types import Stale
@@ -84,13 +85,13 @@ async def test_first_line_of_the_log_names_the_data_directory_and_says_whether_i
     with caplog.at_level("INFO"):
         await world.start("n1")
         assert caplog.messages[0] == "data_dir_created path='/n1'"
-        status = world.node("n1").view.status()
+        status = node_status(world.node("n1"))
         assert (status.data_dir, status.data_dir_is_new) == ("/n1", True)
         await world.crash("n1")
         caplog.clear()
         await world.start("n1")
         assert caplog.messages[0] == "data_dir_opened path='/n1'"
-        assert not world.node("n1").view.status().data_dir_is_new
+        assert not node_status(world.node("n1")).data_dir_is_new
 
 
 def test_unfinished_write_that_was_cut_off_is_logged(caplog):
@@ -127,7 +128,7 @@ def test_peer_that_refuses_every_node_as_an_older_copy_is_believed_once(caplog):
             await world.start("n1")
             await trio.sleep(10 * ELECTION_TIMEOUT_S)
             node = world.node(n1)
-            assert (node.view.starts.boots, node.replica.raft.is_refilling) == (101, True)
+            assert (node.starts.boots, node.replica.raft.is_refilling) == (101, True)
             nursery.cancel_scope.cancel()
 
     run_world(scenario)

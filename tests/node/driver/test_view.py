@@ -4,8 +4,8 @@ import trio
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
-from bankd.node.driver.counters import RECENT_NS, RecentDurations
-from bankd.node.driver.view import IMBALANCE_INTERVAL_S, change_of
+from bankd.node.driver.counters import IMBALANCE_INTERVAL_S, RECENT_NS, RecentDurations
+from bankd.node.driver.view import change_of, node_status
 from tests.node.scenarios import in_world
 
 N1 = "n1"
@@ -27,17 +27,17 @@ class CountingLedger(Ledger):
 async def test_status_asked_for_in_a_burst_adds_up_all_accounts_once_a_second(world):
     await world.start(N1)  # alone of three, it applies nothing itself
     node, ledger = world.node(N1), CountingLedger()
-    node.replica.ledger, view = ledger, node.view
+    node.replica.ledger = ledger
     for index in range(1, 100):
         ledger.skip(index)
-        assert view.status().applied_index == index
+        assert node_status(node).applied_index == index
     assert ledger.additions == 1
     await trio.sleep(1.5 * IMBALANCE_INTERVAL_S)
     for _ in range(100):
-        assert view.status().imbalance == 0
+        assert node_status(node).imbalance == 0
     assert ledger.additions == 2
     await trio.sleep(1.5 * IMBALANCE_INTERVAL_S)
-    view.status()
+    node_status(node)
     assert ledger.additions == 2, "nothing was applied since"
 
 

@@ -99,7 +99,7 @@ def test_node_is_believed_only_with_its_own_certificate(certificates):
         secure(world, certificates, "require")
         await world.start()
         await world.wait_leader()
-        hello = attrs.evolve(world.node(N2).view.hello(), nonces=(), boots=0)
+        hello = attrs.evolve(world.node(N2).hello(), nonces=(), boots=0)
         for holder in (node("n3", CLUSTER), client("n2", CLUSTER), node("n2", "other")):
             credentials = certificates.credentials(holder)
             for role in (PeerRole.PEER, PeerRole.MESH):
@@ -121,7 +121,7 @@ def test_raft_message_counts_as_one_of_the_node_in_the_certificate(certificates,
         receiver, liar = (node_id for node_id in NODES if node_id != leader)
         await world.wait_until(lambda: world.node(receiver).replica.raft.leader_id == leader)
         caller = await dial_tls(world, certificates.credentials(node(liar, CLUSTER)), receiver)
-        assert await greet(caller, attrs.evolve(world.node(liar).view.hello(), nonces=(), boots=0)) == ""
+        assert await greet(caller, attrs.evolve(world.node(liar).hello(), nonces=(), boots=0)) == ""
         heartbeat = HeartbeatRequest(receiver, leader, world.node(leader).replica.raft.term, LogIndex(0))
         await caller.stream.send_all(encode_frame(FrameKind.ITEM, Method.RAFT, 0, encode_message(heartbeat)))
         await world.wait_until(lambda: f"peer={liar} why=second_leader_in_term" in caplog.text)
@@ -136,7 +136,7 @@ def test_gossip_message_in_the_name_of_another_node_closes_the_connection(certif
         await world.wait_leader()
         await world.wait_until(lambda: len(world.node(N1).mesh.members) == len(NODES))
         claims = {node_id: member.claim for node_id, member in world.node(N1).mesh.members.items()}
-        hello = attrs.evolve(world.node(N2).view.hello(), role=PeerRole.MESH)
+        hello = attrs.evolve(world.node(N2).hello(), role=PeerRole.MESH)
         await world.hosts[N2].kill()  # or its own connection would replace the caller's
         caller = await dial_tls(world, certificates.credentials(node(N2, CLUSTER)), N1)
         assert await greet(caller, hello) == ""

@@ -139,7 +139,7 @@ async def many_clients_come(world, leader, folder):
     world.hosts[follower].open_files_max = 128
     await world.crash(follower)
     await world.start(follower)
-    _, clients_max = world.node(follower).view.clients()
+    _, clients_max = world.node(follower).connections.clients
     for _ in range(clients_max):
         await world.dial(follower)
 

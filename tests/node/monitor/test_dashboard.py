@@ -10,6 +10,7 @@ import trio
 
 from bankd.cluster_view import view_of
 from bankd.node.driver.timeline import EventKind
+from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.monitor.dashboard import FILES, LAG_ENTRIES_MAX, SAMPLE_S, Dashboard, cluster_object
 from bankd.node.monitor.health import Health
 from tests.node.monitor.test_pages import show_pages, visit
@@ -132,8 +133,8 @@ async def test_dashboard_warns_of_a_follower_that_lags(world):
     await world.wait_leader()
     await trio.sleep(3)
     (leading,) = (node for node in world.running() if node.replica.leads)
-    status = leading.view.status()
+    status = node_status(leading)
     late = attrs.evolve(status, last_index=status.last_index + LAG_ENTRIES_MAX + 1)
     for told, warned in ((status, 0), (late, 2)):
-        shown = cluster_object("n1", view_of([("", told)]), leading.view.members(), None)
+        shown = cluster_object("n1", view_of([("", told)]), mesh_status(leading), None)
         assert sum("has not stored the last" in check["detail"] for check in shown["checks"]) == warned

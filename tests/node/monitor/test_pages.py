@@ -14,7 +14,7 @@ from bankd.auth.roles import Role
 from bankd.cluster_view import view_of
 from bankd.config import Config
 from bankd.http.pages import Request
-from bankd.node.io.encryption import Encryption
+from bankd.node.driver.view import node_status
 from bankd.node.monitor.dashboard import Dashboard
 from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
@@ -132,7 +132,7 @@ async def test_status_has_the_keys_and_values_of_bankctl(world):
     leader = await world.wait_leader()
     await trio.sleep(3)
     shown = json.loads((await (await visit(world, leader)).get("/status")).body)
-    view = view_of([(node.view._node.identity.node_id, node.view.status()) for node in world.running()])
+    view = view_of([(node.identity.node_id, node_status(node)) for node in world.running()])
     ours = {**to_json(CLUSTER, summary(view).row), "nodes": None}
     assert {key: shown[key] for key in ours.keys() - {"nodes", "voters_reached"}} == {
         key: value for key, value in ours.items() if key not in ("nodes", "voters_reached")
@@ -180,7 +180,7 @@ async def test_node_is_not_ready_after_its_certificate_has_expired(world, certif
 def test_pages_are_there_while_a_node_reads_its_data():
     config = Config()
     health = Health(config)
-    pages = node_pages(health, Encryption(config, connect=None), Dashboard(health, wall_ns=None))
+    pages = node_pages(health, Dashboard(health, wall_ns=None), more_metrics=tuple)
     shown = {path: pages[path](Request(path)) for path in ("/livez", "/readyz", "/status", "/events", "/")}
     assert {path: response.status for path, response in shown.items()} == {
         "/livez": 200,

@@ -28,9 +28,9 @@ def a_disk():
     return disk
 
 
-def new_known_peers(disk=None, believed=None, told=None):
+def new_known_peers(disk=None, believed=None, told=None, ended=lambda peer: None):
     words = [] if told is None else told
-    return KnownPeers(PeerStarts(disk or a_disk(), DATA), {} if believed is None else believed, words.append)
+    return KnownPeers(PeerStarts(disk or a_disk(), DATA), {} if believed is None else believed, words.append, ended)
 
 
 def write(known):
@@ -97,8 +97,7 @@ def test_start_that_finds_a_full_disk_is_reported_and_written_later():
 
 def test_later_start_of_a_peer_shows_that_the_one_before_has_ended():
     disk, ended = a_disk(), []
-    known_peers = new_known_peers(disk)
-    known_peers.ended = ended.append
+    known_peers = new_known_peers(disk, ended=ended.append)
     for start, count in ((Start(A, 1, 1), 0), (Start(A, 1, 1), 0), (Start(A, 2, 2), 1), (Start(A, 1, 1), 1)):
         known_peers.record_start(N2, start)
         assert ended == count * [N2]

@@ -138,7 +138,7 @@ async def test_connections_of_nodes_that_say_they_were_added_are_bounded(world):
     """In plain text anyone can say so."""
     await world.start()
     leader = await world.wait_leader()
-    view = world.node(leader).view.hello()
+    view = world.node(leader).hello()
     newcomers = [
         attrs.evolve(view, node_id=f"new{number}", configuration_index=view.configuration_index + 1)
         for number in range(UNLISTED_PEERS_MAX + 1)

@@ -3,6 +3,7 @@
 import attrs
 import trio
 
+from bankd.node.driver.view import node_status
 from bankd.node.monitor.health import Health
 from bankd.node.tasks.readiness import LEADER_S_MAX, report_readiness
 from tests.node.scenarios import in_world
@@ -32,7 +33,7 @@ async def test_restarted_node_is_ready_when_it_has_applied_what_was_committed(wo
     while not node.has_caught_up:
         last = health.why_not_ready()
         assert last
-        assert world.node(restarted).view.status().catches_up is (node.replica.raft.leader_id is not None)
+        assert node_status(world.node(restarted)).catches_up is (node.replica.raft.leader_id is not None)
         why += [last] if last not in why else []
         await trio.sleep(0.001)
     assert node.replica.ledger.applied_index >= committed

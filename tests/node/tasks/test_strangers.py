@@ -42,7 +42,7 @@ def run(certificates, tokens):  # noqa: F811
 
 def held_bytes(world):
     """The beginnings of frames that the node n1 keeps."""
-    connections = world.node("n1").view.security.__self__.connections
+    connections = world.node("n1").connections
     return sum(connection.decoder.pending_bytes for connection in connections)
 
 
