@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from bankd.process.service_manager import STARTED, ServiceManager
+from bankd.process.service_manager import STARTED, WORKS, ServiceManager
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
@@ -17,9 +17,26 @@ def test_state_goes_to_the_socket_that_systemd_names(tmp_path, is_abstract):
         assert systemd.recv(100) == b"READY=1"
 
 
-def test_process_without_systemd_says_nothing(tmp_path):
-    ServiceManager.from_environment({}).notify(STARTED)
-    ServiceManager(str(tmp_path / "gone")).notify(STARTED)
+@pytest.mark.parametrize("variables", [{}, {"NOTIFY_SOCKET": ""}])
+def test_process_without_systemd_says_nothing(variables, monkeypatch):
+    opened = []
+
+    def open_socket(*arguments):
+        opened.append(arguments)
+        raise OSError  # as when descriptors run out, which `notify` ignores
+
+    monkeypatch.setattr(socket, "socket", open_socket)
+    ServiceManager.from_environment(variables).notify(STARTED)
+    assert opened == []
+
+
+def test_state_is_dropped_while_systemd_is_gone_and_the_next_one_arrives(tmp_path):
+    manager = ServiceManager(str(tmp_path / "notify"))
+    manager.notify(STARTED)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(manager.address)
+        manager.notify(WORKS)
+        assert systemd.recv(100, socket.MSG_DONTWAIT) == b"WATCHDOG=1"
 
 
 def test_watchdog_may_be_for_another_process():
