@@ -3,6 +3,7 @@ site_name: bank-cluster
 site_dir: dist/site
 hooks: [docs/mkdocs_hooks.py] # With it, paths begin at the top of the repository.
 theme: readthedocs
+markdown_extensions: [sane_lists]
 validation:
   anchors: warn
   omitted_files: warn
