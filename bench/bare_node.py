@@ -1,7 +1,9 @@
-"""The least that nodes on trio must do for a transfer that is on two disks before it is answered: `python -m bench.bare_node`.
+"""The least that nodes on trio must do for a transfer that is on two disks before it is answered:
+`python -m bench.bare_node`.
 
-It has no accounts, no elections and no recovery. The leader gives each request a number, sends it to its followers, writes and syncs it,
-and answers when the first follower has done the same. `bench.lone_transfers` compares the real node with it.
+It has no accounts, no elections and no recovery. The leader gives each request a number, sends it to its followers,
+writes and syncs it, and answers when the first follower has done the same. `bench.lone_transfers` compares the real
+node with it.
 
     python -m bench.bare_node PORT FILE [PORT OF A FOLLOWER ...]
 """

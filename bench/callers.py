@@ -1,6 +1,7 @@
 """Many processes, each with a blocking client and one call at a time, as the workers of a web application have them.
 
-`run_processes` starts them. Each connects, makes one transfer, says that it is ready, and begins when a line arrives on its stdin:
+`run_processes` starts them. Each connects, makes one transfer, says that it is ready, and begins when a line arrives on
+its stdin:
 
     python -m bench.callers bank ACCOUNTS SECONDS ENDPOINTS [CA]
     python -m bench.callers postgres ACCOUNTS SECONDS CONNECTION

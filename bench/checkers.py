@@ -86,7 +86,9 @@ def reading_line(operations: int, rounds: int) -> str:
 
 
 def decided_lines(rounds: int) -> Iterator[str]:
-    """How many histories the search decides, of clients that all call at the same time and leave writes of unknown outcome."""
+    """How many histories the search decides, of clients that all call at the same time and leave writes of
+    unknown outcome.
+    """
     for clients in (5, 10, 20, 30):
         for unknown in (0.05, 0.2):
             for indexed in (True, False):

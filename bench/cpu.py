@@ -1,4 +1,6 @@
-"""Processor time of processes, in seconds, and what else the kernel counts for them. Other programs on the machine hardly change it, while they change every duration."""
+"""Processor time of processes, in seconds, and what else the kernel counts for them. Other programs on the machine
+hardly change it, while they change every duration.
+"""
 
 import os
 import statistics
@@ -14,7 +16,9 @@ TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
 
 
 def process_cpu_s(pid: int) -> float:
-    """What a running process has used so far, with all its threads, to the nanosecond: `/proc/PID/stat` counts hundredths of a second."""
+    """What a running process has used so far, with all its threads, to the nanosecond:
+    `/proc/PID/stat` counts hundredths of a second.
+    """
     return time.clock_gettime((~pid << 3) | 2)  # the clock that clock_getcpuclockid(3) gives for a process
 
 

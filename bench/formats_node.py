@@ -1,8 +1,10 @@
-"""The program of `bench.bare_node` with the real formats and the real ledger, called in a straight line: `python -m bench.formats_node`.
+"""The program of `bench.bare_node` with the real formats and the real ledger, called in a straight line:
+`python -m bench.formats_node`.
 
-What it takes beyond `bench.bare_node` is the price of the formats and of the bank: frames, checked requests, log entries, Raft messages, the
-batches of the log, the ledger with its digest, and answers. What a node takes beyond this program is the price of all that it does besides:
-elections, recovery, limits, fairness, monitoring. Like `bench.bare_node` this program has none of them.
+What it takes beyond `bench.bare_node` is the price of the formats and of the bank: frames, checked requests, log
+entries, Raft messages, the batches of the log, the ledger with its digest, and answers. What a node takes beyond this
+program is the price of all that it does besides: elections, recovery, limits, fairness, monitoring. Like
+`bench.bare_node` this program has none of them.
 
     python -m bench.formats_node PORT FILE [PORT OF A FOLLOWER ...]
 """

@@ -1,6 +1,8 @@
-"""Whether a busy cluster keeps its leader: `python -m bench.full_load` loads three nodes for an hour and counts the elections.
+"""Whether a busy cluster keeps its leader: `python -m bench.full_load` loads three nodes for an hour and counts
+the elections.
 
-All nodes stay up, so each election would be a false one: some node took a busy leader for a dead one. A line goes to stderr every minute.
+All nodes stay up, so each election would be a false one: some node took a busy leader for a dead one.
+A line goes to stderr every minute.
 """
 
 import argparse
@@ -83,7 +85,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         found = elections(cluster)
     print(*found, sep="\n", file=sys.stderr)
     row = [
-        f"{total.seconds / 60:.0f}", f"{total.transfers:,}", f"{total.reads:,}", number(total.slowest_s * 1e3), str(len(found))
+        f"{total.seconds / 60:.0f}", f"{total.transfers:,}", f"{total.reads:,}", number(total.slowest_s * 1e3),
+        str(len(found))
     ]  # fmt: skip
     text = markdown(["minutes", "transfers", "linearizable reads", "slowest call (ms)", "elections"], [row])
     page.publish(options.page, "python -m bench.full_load", text)

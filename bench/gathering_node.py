@@ -1,7 +1,7 @@
 """The program of `bench.formats_node` for many connections: `python -m bench.gathering_node`.
 
-As in a real node, one task waits for all clients through one epoll object, and requests that arrive together share one log entry and one sync.
-`bench.many_connections` compares the real node with it.
+As in a real node, one task waits for all clients through one epoll object, and requests that arrive together share one
+log entry and one sync. `bench.many_connections` compares the real node with it.
 
     python -m bench.gathering_node PORT FILE [PORT OF A FOLLOWER ...]
 """

@@ -1,8 +1,9 @@
-"""What one transfer costs while nothing else happens, beside the least that it can cost on trio: `python -m bench.lone_transfers`.
+"""What one transfer costs while nothing else happens, beside the least that it can cost on trio:
+`python -m bench.lone_transfers`.
 
-The least is `bench.bare_node`, which does the same input and output and nothing else. Between them is `bench.formats_node`, which has the
-formats and the ledger of a real node, and none of its other parts. All three do their transfers in turn. A ratio of processor times hardly
-depends on what else the machine does.
+The least is `bench.bare_node`, which does the same input and output and nothing else. Between them is
+`bench.formats_node`, which has the formats and the ledger of a real node, and none of its other parts. All three do
+their transfers in turn. A ratio of processor times hardly depends on what else the machine does.
 """
 
 import argparse
@@ -70,7 +71,9 @@ class Lone:
 
 @contextmanager
 def plain_nodes(program: ModuleType, directory: Path) -> Iterator[tuple[int, list[int]]]:
-    """A leader and two followers of a program such as `bare_node`: the leader's port, and the process ids, the leader first."""
+    """A leader and two followers of a program such as `bare_node`: the leader's port, and the process ids,
+    the leader first.
+    """
     leader, *followers = free_ports(3)
     with ExitStack() as stack:
         servers = []
@@ -146,7 +149,9 @@ def compare(rounds: int, transfers: int) -> str:
 
 
 def compared(found: Mapping[str, Sequence[tuple[float, ...]]]) -> list[list[str]]:
-    """A line for each figure: what each side took in the rounds, and the ratios of all but the last side to the last one."""
+    """A line for each figure: what each side took in the rounds, and the ratios of all but the last side to the
+    last one.
+    """
     lines = []
     for what, rounds in found.items():
         *sides, least = zip(*rounds, strict=True)

@@ -1,11 +1,12 @@
-"""How long a snapshot in the making holds up the event loop: what its slices, and its thread, cost each task that waits for a turn.
+"""How long a snapshot in the making holds up the event loop: what its slices, and its thread,
+cost each task that waits for a turn.
 
     python -m bench.loop_stalls [--accounts 100000] [--transfers 1000000] [--rounds 3]
 
-A ledger of that size is taken, and restored, by a node's own manager in a node's own way (`run_jobs`, one thread), in this
-process and onto this disk. Beside it a task asks for a turn every millisecond: how late it gets it is shown, and the same
-without a snapshot. A slice is what a task does between two turns of others, in processor time of the loop's thread: it
-does not depend on what else the machine does.
+A ledger of that size is taken, and restored, by a node's own manager in a node's own way (`run_jobs`, one thread), in
+this process and onto this disk. Beside it a task asks for a turn every millisecond: how late it gets it is shown, and
+the same without a snapshot. A slice is what a task does between two turns of others, in processor time of the loop's
+thread: it does not depend on what else the machine does.
 """
 
 import argparse

@@ -1,6 +1,8 @@
-"""What a transfer costs with 64 connections, beside what its formats and the ledger cost: `python -m bench.many_connections`.
+"""What a transfer costs with 64 connections, beside what its formats and the ledger cost:
+`python -m bench.many_connections`.
 
-The second is `bench.gathering_node`, with a client that encodes a request and does not read the answer. Both do their transfers in turn.
+The second is `bench.gathering_node`, with a client that encodes a request and does not read the answer.
+Both do their transfers in turn.
 """
 
 import argparse

@@ -2,10 +2,11 @@
 
     news      periods until all members know of one that joined, left or died
     bytes     what a member sends in a second, by the size of the mesh
-    trouble   who is wrongly held for dead while one member stands still in every minute, or is late, with Lifeguard and without
+    trouble   who is wrongly held for dead while one member stands still in every minute, or is late,
+              with Lifeguard and without
 
-Letters are lost at random, 5 in 100 on each way. Times are simulated, so the machine has no part in these figures, and the same seed
-gives the same ones. docs/gossip.md says what they mean.
+Letters are lost at random, 5 in 100 on each way. Times are simulated, so the machine has no part in these figures, and
+the same seed gives the same ones. docs/gossip.md says what they mean.
 """
 
 import argparse
@@ -183,7 +184,9 @@ class Funerals(Watcher):
 
 @attrs.frozen
 class Trouble:
-    """One member is in trouble for an hour: it stands still for so long in every minute, or always deals with things so late."""
+    """One member is in trouble for an hour: it stands still for so long in every minute,
+    or always deals with things so late.
+    """
 
     size: int
     pause_ns: int = 0

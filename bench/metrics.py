@@ -1,8 +1,9 @@
 """What metrics cost a transfer: `python -m bench.metrics`.
 
-Two clusters do single transfers in turn, on a quiet machine: what metrics cost is for each second, so fewer transfers have a larger share of it.
-The nodes of one have `listen.http`, and all are asked for /metrics every 5 seconds, three times as often as by the configuration in `deploy/`.
-The last row is the processor time that one such question takes of a node, at any load.
+Two clusters do single transfers in turn, on a quiet machine: what metrics cost is for each second, so fewer transfers
+have a larger share of it. The nodes of one have `listen.http`, and all are asked for /metrics every 5 seconds, three
+times as often as by the configuration in `deploy/`. The last row is the processor time that one such question takes of
+a node, at any load.
 """
 
 import argparse

@@ -1,8 +1,8 @@
 """What watches of quiet accounts add to the cost of other transfers: `python -m bench.quiet_watches`.
 
-One node gets 20 transfers a second between two accounts, first without watches and then with them, at each kind of port.
-The figure is the processor time of the node, and of the gateway if the calls pass through it. A watch asks again every
-10 seconds, so each side is measured for that long.
+One node gets 20 transfers a second between two accounts, first without watches and then with them, at each kind of
+port. The figure is the processor time of the node, and of the gateway if the calls pass through it. A watch asks again
+every 10 seconds, so each side is measured for that long.
 """
 
 import argparse

@@ -1,7 +1,8 @@
 """What TLS costs: `python -m bench --tls`. Two clusters do the same work in turns, one of them with TLS everywhere.
 
-Their disks have a fixed speed (`bench.disks`), so the difference is the processor's work. A ratio of 1.2 means that a transfer takes 1.2 times as
-long as in plain text. The processor time of the nodes and the client hardly depends on what else the machine does.
+Their disks have a fixed speed (`bench.disks`), so the difference is the processor's work. A ratio of 1.2 means that a
+transfer takes 1.2 times as long as in plain text. The processor time of the nodes and the client hardly depends on what
+else the machine does.
 """
 
 import sys

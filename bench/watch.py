@@ -1,7 +1,7 @@
 """See from outside when nodes take snapshots: by looking at their directories.
 
-A snapshot is in progress for as long as its draft is there. Two snapshots on different nodes that overlap are one phase:
-who waits for a quorum waits beside either.
+A snapshot is in progress for as long as its draft is there. Two snapshots on different nodes that overlap are one
+phase: who waits for a quorum waits beside either.
 """
 
 import time

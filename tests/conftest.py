@@ -9,7 +9,8 @@ from hypothesis.internal.conjecture import providers
 PROCESSES = "tests/processes"
 TOGETHER = (PROCESSES, "tests/gateway")  # in one worker each: nodes hinder each other, and gateways share theirs
 
-# The same examples each time, and a busy machine fails none of them. `pytest --hypothesis-profile fresh` draws others, and twice as many.
+# The same examples each time, and a busy machine fails none of them. `pytest --hypothesis-profile fresh` draws others,
+# and twice as many.
 settings.register_profile("fresh", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("fixed", settings.get_profile("fresh"), derandomize=True, database=None, max_examples=50)
 settings.load_profile("fixed")

@@ -38,9 +38,8 @@ class History:
 
     records: list[Record] = attrs.field(factory=list)
     errors: list[BankError] = attrs.field(factory=list)  # of calls that had no effect
-    spans_s: list[tuple[float, float]] = attrs.field(
-        factory=list
-    )  # when each call began and ended, whatever came of it
+    # When each call began and ended, whatever came of it.
+    spans_s: list[tuple[float, float]] = attrs.field(factory=list)
 
     @property
     def acknowledged(self):
@@ -48,7 +47,9 @@ class History:
 
 
 class RecordedClient:
-    """Calls of one `BankClient`, none of which raises for what happened to the cluster. Use it in an `async with` block."""
+    """Calls of one `BankClient`, none of which raises for what happened to the cluster.
+    Use it in an `async with` block.
+    """
 
     def __init__(self, number, bank, history):
         self.number = number

@@ -6,8 +6,8 @@
     prefixes = ["shop-"]                   # and out of those whose ids begin so
     token = "sha256:9f86d08..."            # the hash of its token
 
-A caller proves its name by its token, or by a client certificate for bankd://CLUSTER/client/NAME. Without a `token` only the certificate
-counts. The file holds no secret: a token is 32 random bytes, and cannot be computed from its hash.
+A caller proves its name by its token, or by a client certificate for bankd://CLUSTER/client/NAME. Without a `token`
+only the certificate counts. The file holds no secret: a token is 32 random bytes, and cannot be computed from its hash.
 """
 
 import re
@@ -57,7 +57,9 @@ class Callers:
         self._by_token = {caller.token: caller for caller in callers.values() if caller.token}
 
     def with_hash(self, token_hash: str) -> Caller | None:
-        """Return the caller whose token has this hash. Only hashes are compared, so the time this takes reveals nothing about tokens."""
+        """Return the caller whose token has this hash. Only hashes are compared, so the time this takes reveals nothing
+        about tokens.
+        """
         return self._by_token.get(token_hash)
 
 

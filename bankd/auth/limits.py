@@ -1,7 +1,7 @@
 """Limit how many calls one caller has waiting, and how many it makes in a second, so that it cannot keep others out.
 
-A caller is the name in a token or a client certificate, or else the address that the connection comes from. For calls that another node
-forwards it is that node, which has checked them itself.
+A caller is the name in a token or a client certificate, or else the address that the connection comes from. For calls
+that another node forwards it is that node, which has checked them itself.
 """
 
 from math import inf
@@ -12,8 +12,8 @@ import attrs
 from bankd.core.replica import refusals
 from bankd.errors import Code, Refusal
 
-# A caller may have this many times the places that are left. One caller alone gets 8 of 9, two get 8 of 17 each, and there is
-# always room for another one.
+# A caller may have this many times the places that are left. One caller alone gets 8 of 9, two get 8 of 17 each, and
+# there is always room for another one.
 TIMES_LEFT: Final = 8
 BURST_S: Final = 1.0  # a caller that was quiet may make the calls of that time at once
 

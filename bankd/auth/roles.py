@@ -7,8 +7,8 @@
 | operator | what a reader may, and manage members, leadership, snapshots and the cluster version |
 | admin | everything |
 
-A teller's accounts are named one by one, or by the beginning of their ids. To open an account is a transfer out of `@opening` (K7), also
-without an opening balance, so a teller needs that account for it.
+A teller's accounts are named one by one, or by the beginning of their ids. To open an account is a transfer out of
+`@opening` (K7), also without an opening balance, so a teller needs that account for it.
 
 A refusal is the same for every cause (K17): it does not tell whether an account exists.
 """
@@ -80,7 +80,9 @@ PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", 
 
 @attrs.frozen
 class Rights:
-    """What one caller may do. `accounts` and `prefixes` are a teller's; a prefix never means an account of the system."""
+    """What one caller may do. `accounts` and `prefixes` are a teller's; a prefix never means an account of
+    the system.
+    """
 
     role: Role
     accounts: frozenset[AccountId] = frozenset()
@@ -104,7 +106,9 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
 
 
 def check_page(rights: Rights | None, path: str) -> Refusal | None:
-    """Return why a caller may not read this page of the HTTP side, or None if it may. `rights` is None for an unknown caller."""
+    """Return why a caller may not read this page of the HTTP side, or None if it may.
+    `rights` is None for an unknown caller.
+    """
     roles = PAGES[path]
     if roles is None:
         return None

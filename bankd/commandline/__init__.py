@@ -1,1 +1,3 @@
-"""What every command of `bankd` needs on a command line: read what was typed, print results, show progress, ask for confirmation."""
+"""What every command of `bankd` needs on a command line: read what was typed, print results, show progress,
+ask for confirmation.
+"""

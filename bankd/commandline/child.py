@@ -1,8 +1,8 @@
-"""`python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started it has
-ended, however that was.
+"""`python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started
+it has ended, however that was.
 
-Its stdin is a pipe into which nothing is written. When no process has the other end any more, reading it returns. (Linux can send a signal when
-the parent ends, but does so already when the thread ends that started the child.)
+Its stdin is a pipe into which nothing is written. When no process has the other end any more, reading it returns.
+(Linux can send a signal when the parent ends, but does so already when the thread ends that started the child.)
 """
 
 import os

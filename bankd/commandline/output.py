@@ -1,7 +1,8 @@
 """Standard streams that may be closed, full, or left by their reader, and files that may not be writable.
 
 Rules for every command of `bankd`
-- The exit code says what a check found, also if its text could not be written: a violation must not end as 0 because of `| head -1`.
+- The exit code says what a check found, also if its text could not be written: a violation must not end as 0 because
+  of `| head -1`.
 - If the reader of stdout leaves, the rest of the text is dropped, and this is not an error.
 - Any other failure to write stdout is one error line. The work continues, and an exit code of 0 becomes 2.
 - A message for stderr that cannot be written is dropped.
@@ -34,9 +35,9 @@ class OutputUnusable(NodeError):
 def prepare_streams(*, needs_stdout: bool) -> None:
     """Open the null device for each closed stream, where Python has None, and escape what a terminal cannot show.
 
-    The null device also takes the descriptor's number. Otherwise the next file or connection would get it, and receive what a
-    library prints. Reading from a closed stdin fails. With `needs_stdout` writing to a closed stdout fails, too, as on a full
-    disk; without it the text is dropped.
+    The null device also takes the descriptor's number. Otherwise the next file or connection would get it, and receive
+    what a library prints. Reading from a closed stdin fails. With `needs_stdout` writing to a closed stdout fails, too,
+    as on a full disk; without it the text is dropped.
     """
     # In the order of their numbers: the system gives the lowest free one.
     if sys.stdin is None:
@@ -67,7 +68,8 @@ if sys.platform == "win32":
 class Stdout(TextIOWrapper):
     """Stdout that raises OutputUnusable, so that a full disk under it is distinguished from every other OSError.
 
-    With PYTHONUNBUFFERED, or after some kilobytes, any `print` may meet the full disk. A reader that left is still a BrokenPipeError.
+    With PYTHONUNBUFFERED, or after some kilobytes, any `print` may meet the full disk.
+    A reader that left is still a BrokenPipeError.
     """
 
     replaced: TextIOWrapper
@@ -106,7 +108,9 @@ class Stdout(TextIOWrapper):
 
 
 def discard_output(stream: TextIO) -> None:
-    """Drop what is written from now on, and what is still buffered. Otherwise the interpreter's last flush fails, and the process ends with 120."""
+    """Drop what is written from now on, and what is still buffered. Otherwise the interpreter's last flush fails, and
+    the process ends with 120.
+    """
     with suppress(OSError):  # a stream without a descriptor is a test's
         nowhere = os.open(os.devnull, os.O_WRONLY)
         try:

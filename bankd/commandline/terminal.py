@@ -1,4 +1,6 @@
-"""What a command shows and asks on a terminal: how far long work is, and a confirmation before it destroys something. And how Ctrl-C ends it."""
+"""What a command shows and asks on a terminal: how far long work is, and a confirmation before it destroys something.
+And how Ctrl-C ends it.
+"""
 
 import os
 import signal
@@ -84,7 +86,9 @@ class Progress:
 
 
 class MembershipProgress:
-    """Print a line for each stage of a membership change, and a bar while a node receives a snapshot, and then the log."""
+    """Print a line for each stage of a membership change, and a bar while a node receives a snapshot,
+    and then the log.
+    """
 
     def __init__(self, new_bar: Callable[..., Progress], note: Callable[[str], object]) -> None:
         """`new_bar` takes `in_bytes`."""

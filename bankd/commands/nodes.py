@@ -114,7 +114,8 @@ def declare_init(parser: Parser) -> None:
         dest="addresses",
         action="append",
         default=[],
-        help="addresses of the nodes, each on its own machine: writes n1.toml, n2.toml ..., with TLS unless all are on loopback",
+        help="addresses of the nodes, each on its own machine: "
+        "writes n1.toml, n2.toml ..., with TLS unless all are on loopback",
     )
     parser.flags.add_argument("--cluster", metavar="NAME", default="main", help="name of the cluster; default: main")
 

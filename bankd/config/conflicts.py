@@ -32,7 +32,8 @@ def conflicts(config: Config, roles: Collection[Role]) -> Iterator[Conflict]:
         if config.auth.tokens and config.auth.required and config.tls.takes_plaintext:
             yield Conflict(
                 ("auth.tokens", "auth.required", "tls.mode", "tls.certificate"),
-                'needs [tls] with mode "require": in plain text any process could connect as a node (or set auth.required = false)',
+                'needs [tls] with mode "require": in plain text any process could connect as a node '
+                "(or set auth.required = false)",
             )
     if Role.GATEWAY in roles:
         yield from gateway(config)
@@ -63,7 +64,8 @@ def membership(config: Config) -> Iterator[Conflict]:
         sample = SETTINGS["cluster.bootstrap"].sample
         yield Conflict(
             ("cluster.bootstrap", "cluster.join"),
-            f'is missing (in [cluster]: bootstrap = {sample}; or, to join a running cluster, join = ["127.0.0.1:7401"])',
+            f"is missing (in [cluster]: bootstrap = {sample}; "
+            'or, to join a running cluster, join = ["127.0.0.1:7401"])',
         )
     elif config.node.id not in members and not seeds:
         known = ", ".join(members)
@@ -101,7 +103,8 @@ def addresses(config: Config) -> Iterator[Conflict]:
             why, remedy = "traffic is not encrypted", "set up [tls]; or, to accept that"
         yield Conflict(
             ("listen.address", "listen.allow_remote_plaintext", "tls.mode", "tls.certificate"),
-            f"{listen.address} is not a loopback address, and {why} ({remedy}, set listen.allow_remote_plaintext = true)",
+            f"{listen.address} is not a loopback address, and {why} "
+            f"({remedy}, set listen.allow_remote_plaintext = true)",
         )
 
 
@@ -147,7 +150,9 @@ def gateway(config: Config) -> Iterator[Conflict]:
 
 
 def grpc(config: Config, section: str, plain: str, encrypted: str, others: Collection[str] = ()) -> Iterator[Conflict]:
-    """The addresses for gRPC clients, of a gateway or a node. `others` are the keys of the section's other addresses."""
+    """The addresses for gRPC clients, of a gateway or a node. `others` are the keys of the section's
+    other addresses.
+    """
     values = attrs.asdict(getattr(config, section), recurse=False)
     if values[plain] and not (is_loopback(values[plain]) or values["allow_remote_plaintext"]):
         yield Conflict(

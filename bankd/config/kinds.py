@@ -19,8 +19,8 @@ from bankd.units import BYTES_PER_UNIT, SECONDS_PER_UNIT, parse_quantity
 T_co = TypeVar("T_co", covariant=True)
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # part of file names, log lines and the Hello frame
-# More voters make no cluster safer in practice, only slower. It also bounds the Hello, which names every member in 4,096
-# bytes: with ids of 64 bytes and addresses of 259 a member takes 331, nine of them and all else about 3,700.
+# More voters make no cluster safer in practice, only slower. It also bounds the Hello, which names every member in
+# 4,096 bytes: with ids of 64 bytes and addresses of 259 a member takes 331, nine of them and all else about 3,700.
 MEMBERS_MAX: Final = 9
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 LABELS_MAX: Final = 16
@@ -134,13 +134,16 @@ def parse_labels(value: object) -> tuple[tuple[str, str], ...]:
 
 
 def parse_levels(value: object) -> tuple[tuple[str, str], ...]:
-    """By module, sorted. Whether there is such a module is not checked: a later version may have moved it, and must start all the same."""
+    """By module, sorted. Whether there is such a module is not checked: a later version may have moved it,
+    and must start all the same.
+    """
     levels: dict[str, str] = {}
     for item in [] if value == [] else parse_list(value):
         module, equals, level = item.partition("=") if isinstance(item, str) else ("", "", "")
         if not (equals and re.fullmatch(r"\w+(\.\w+)*", module) and level.strip().lower() in LOG_LEVELS):
             raise InvalidValue(
-                f'{quoted(item)} is not a level of a module (one of {", ".join(LOG_LEVELS)}, as in "bankd.node.links=debug")'
+                f"{quoted(item)} is not a level of a module "
+                f'(one of {", ".join(LOG_LEVELS)}, as in "bankd.node.links=debug")'
             )
         if module in levels:
             raise InvalidValue(f"{module} is listed twice (each module once)")

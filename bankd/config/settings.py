@@ -1,7 +1,7 @@
 """The settings of a node and a gateway: one class for each TOML section, one field for each key.
 
-A field has the kind of its value, its default as TOML text, a sample and its help text. No other place describes
-a key. The field has the key's name, followed by the unit if there is one (`heartbeat_s` holds the key `heartbeat` in seconds).
+A field has the kind of its value, its default as TOML text, a sample and its help text. No other place describes a key.
+The field has the key's name, followed by the unit if there is one (`heartbeat_s` holds the key `heartbeat` in seconds).
 
 To add a key: add the field, use it, and run `make docs`.
 """

@@ -1,7 +1,7 @@
 """`bankd demo`: a whole cluster on this machine, as real processes.
 
-`run` starts the cluster (`local_cluster`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the cluster
-running until Ctrl-C. `expected_balances` holds the balances that the cluster must have.
+`run` starts the cluster (`local_cluster`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
+cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have.
 """
 
 import tomllib

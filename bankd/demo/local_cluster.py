@@ -4,7 +4,8 @@ Every node gets a configuration file, a data directory and a log file under one 
 free ones of the loopback interface. Nothing is hidden: what is started here is what an operator
 would start by hand, `python -m bankd serve n1.toml`. Only, it ends when this process has ended.
 
-Limits: a port is free when it is chosen. Another program that wants exactly this one may take it before the node binds it.
+Limits: a port is free when it is chosen. Another program that wants exactly this one may take it before the node
+binds it.
 """
 
 import errno
@@ -105,7 +106,9 @@ class Process:
 
 @cache
 def _pipe_of_children() -> tuple[int, int]:
-    """Return the two ends of the pipe that tells all children when this process has ended: only it has the second one."""
+    """Return the two ends of the pipe that tells all children when this process has ended:
+    only it has the second one.
+    """
     return os.pipe()
 
 
@@ -113,9 +116,9 @@ class LocalCluster:
     """Use it in a `with` block: leaving it stops every process.
 
     `settings` are further configuration lines by section, for every node:
-    {"raft": 'election_timeout = "300ms"'}. `addresses` are where the nodes listen, one for each; without
-    them, free ports of the loopback interface. `dashboard`: the nodes serve their pages at `http_addresses`. `grpc`: they serve gRPC at
-    `grpc_addresses`.
+    {"raft": 'election_timeout = "300ms"'}. `addresses` are where the nodes listen, one for each; without them, free
+    ports of the loopback interface. `dashboard`: the nodes serve their pages at `http_addresses`. `grpc`: they serve
+    gRPC at `grpc_addresses`.
     """
 
     def __init__(

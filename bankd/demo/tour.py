@@ -1,7 +1,7 @@
 """`bankd demo --tour`: transfers run, the leader is killed meanwhile, and nothing is lost.
 
-The tour checks every claim that it prints against its own record of the balances (expected_balances.py). A wrong balance, a
-lost or doubled transfer, or a digest that differs ends it with an error that says what was found.
+The tour checks every claim that it prints against its own record of the balances (expected_balances.py). A wrong
+balance, a lost or doubled transfer, or a digest that differs ends it with an error that says what was found.
 """
 
 import random

@@ -1,7 +1,7 @@
 """gRPC on a stream of HTTP/2: messages, metadata and statuses ("gRPC over HTTP2").
 
-A handler gets the call and its request, and answers with `answer`, `fail`, or `send` and `end`, at once or later. It never waits.
-Requests may be compressed with gzip or deflate. Answers are not.
+A handler gets the call and its request, and answers with `answer`, `fail`, or `send` and `end`, at once or later. It
+never waits. Requests may be compressed with gzip or deflate. Answers are not.
 
 A handler keeps the deadline of a call with one answer, because only it knows whether the call took effect. All other
 calls end here with DEADLINE_EXCEEDED, less than two seconds after their deadline.
@@ -118,10 +118,11 @@ class Service:
 
 
 class Call(Stream):
-    """`fields` is its metadata, until its last request is handled. `timeout_s` is how long the client waits for the answer. `on_end` is
-    called when the call has ended.
+    """`fields` is its metadata, until its last request is handled. `timeout_s` is how long the client waits for the
+    answer. `on_end` is called when the call has ended.
 
-    `on_cancel` is called if the client does not wait for the answer any more. `on_taken` is called once, when the client has taken all that `send` was given.
+    `on_cancel` is called if the client does not wait for the answer any more. `on_taken` is called once, when the
+    client has taken all that `send` was given.
     """
 
     __slots__ = (

@@ -1,14 +1,16 @@
 """HTTP/2 on one connection, as its server (RFC 9113): bytes come in, and each call is a stream. No I/O and no clock.
 
-- What a client sends is taken as it comes. A stream has room for a whole request from the start, so mostly no window needs to be renewed.
+- What a client sends is taken as it comes. A stream has room for a whole request from the start,
+  so mostly no window needs to be renewed.
 - What is sent to a client waits until its windows have room.
 - Header fields are sent without the dynamic table, so each connection can use the same bytes.
-- `go_away` ends a connection without a failed call: the client is told to open no more streams, and answers a ping after that. What it
-  sent before has then arrived, and is served.
+- `go_away` ends a connection without a failed call: the client is told to open no more streams, and answers a ping
+  after that. What it sent before has then arrived, and is served.
 
-Limits: STREAMS_MAX calls, FIELDS_BYTES_MAX bytes of header fields for each, and HELD_BYTES_MAX bytes of answers that the client does not
-take. A client that goes beyond the last one, or breaks the protocol, loses its connection. One that often changes the window of all streams
-waits: TRIES_MAX times a second, the server looks whether a blocked stream can go on.
+Limits: STREAMS_MAX calls, FIELDS_BYTES_MAX bytes of header fields for each, and HELD_BYTES_MAX bytes of answers that
+the client does not take. A client that goes beyond the last one, or breaks the protocol, loses its connection. One that
+often changes the window of all streams waits: TRIES_MAX times a second, the server looks whether a blocked stream can
+go on.
 """
 
 from collections import OrderedDict
@@ -73,8 +75,9 @@ _NO_TABLE: Final = b"\x20"  # before the first header block: its sender keeps no
 _FAREWELL: Final = b"farewell"  # of the ping after the first GOAWAY
 _ALIVE: Final = b"alive?  "
 
-# Clients in Go send this ping to learn how much data fits into the network (bdp_estimator.go of grpc-go), and the next one with the first answer
-# after its pong. With small answers they learn nothing, and each ping wakes the server. So the pong waits for so many bytes, or the next check.
+# Clients in Go send this ping to learn how much data fits into the network (bdp_estimator.go of grpc-go), and the next
+# one with the first answer after its pong. With small answers they learn nothing, and each ping wakes the server. So
+# the pong waits for so many bytes, or the next check.
 BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 PONG_AFTER_BYTES: Final = WINDOW_BYTES_DEFAULT // 4
 
@@ -86,7 +89,9 @@ class Http2Connection:
         on_output: Callable[[], None],
         find_standing: FindStanding = allow_all,
     ) -> None:
-        """`on_output` is called when there is something to send after there was nothing, or when the connection is finished."""
+        """`on_output` is called when there is something to send after there was nothing,
+        or when the connection is finished.
+        """
         self.output: list[bytes] = []
         self.streams: dict[int, Stream] = {}
         self.finished = False  # send what is in `output`, and close the connection
@@ -136,7 +141,9 @@ class Http2Connection:
     # The end of the connection
 
     def go_away(self) -> None:
-        """Ask the client to make new calls elsewhere. Once it has heard, and all calls are answered, the connection is `finished`."""
+        """Ask the client to make new calls elsewhere. Once it has heard, and all calls are answered,
+        the connection is `finished`.
+        """
         if not self._going_away:
             self._going_away = True
             self.write(
@@ -189,7 +196,9 @@ class Http2Connection:
             stream.cancel()
 
     def _fail(self, code: ErrorCode, why: str) -> None:
-        """The client learns which streams were served. It may make the calls after them again by itself, so none of those is served."""
+        """The client learns which streams were served. It may make the calls after them again by itself,
+        so none of those is served.
+        """
         if not self.finished:
             self.finished = self._going_away = True
             self._takes_streams = False
@@ -200,7 +209,9 @@ class Http2Connection:
                 self.write(encode_goaway(self._last_stream, code, why))
 
     def _fail_unread(self) -> None:
-        """With any other code than NO_ERROR, libraries report calls under way as refused. They may have taken effect."""
+        """With any other code than NO_ERROR, libraries report calls under way as refused.
+        They may have taken effect.
+        """
         self._fail(ErrorCode.NO_ERROR, "too many answers wait for this client")
 
     # What is sent
@@ -217,7 +228,9 @@ class Http2Connection:
         self._close(stream)
 
     def send_data(self, stream: Stream, data: bytes, trailers: bytes | None = None) -> None:
-        """Send as much as the client's windows allow, and the rest later. `trailers` are fields that end the stream after that."""
+        """Send as much as the client's windows allow, and the rest later. `trailers` are fields that end the stream
+        after that.
+        """
         self.held_bytes += len(data)
         stream.unsent += data
         stream.trailers = trailers
@@ -484,7 +497,9 @@ class Http2Connection:
         stream.cancel()
 
     def _check_was_open(self, number: int) -> None:
-        """What comes for a stream that has ended was on its way. After `refuse_streams` this holds for newer streams too."""
+        """What comes for a stream that has ended was on its way. After `refuse_streams` this holds for newer
+        streams too.
+        """
         if not number & 1 or (number > self._last_stream and self._takes_streams):
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not open")
 

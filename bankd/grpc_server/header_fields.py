@@ -1,7 +1,7 @@
 """Decode the header fields of one connection (RFC 7541).
 
-The library hpack gives the static table and Huffman's code. Its decoder takes longer than the rest of HTTP/2 for a call, and clients that pass on a
-deadline write a new `grpc-timeout` into nearly every one.
+The library hpack gives the static table and Huffman's code. Its decoder takes longer than the rest of HTTP/2 for a
+call, and clients that pass on a deadline write a new `grpc-timeout` into nearly every one.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Check the header fields of a request (RFC 9113, 8), and read its method, metadata and timeout ("gRPC over HTTP2").
 
-A program sends the same fields with most of its calls, so the heads of the latest calls are kept, and shared. They stay when their
-connections have ended, with the tokens in them: HEADS_KEPT of them, each within FIELDS_BYTES_MAX.
+A program sends the same fields with most of its calls, so the heads of the latest calls are kept, and shared. They stay
+when their connections have ended, with the tokens in them: HEADS_KEPT of them, each within FIELDS_BYTES_MAX.
 """
 
 import re

@@ -1,14 +1,14 @@
 """Serve gRPC on trio: one task waits for all connections, and reads those that have something.
 
-What one pass of this task receives is handled together: `on_received` is called after it, to send on what the calls of all connections
-need, and each connection's answers leave in one write.
+What one pass of this task receives is handled together: `on_received` is called after it, to send on what the calls of
+all connections need, and each connection's answers leave in one write.
 
 Connections without rights (rights.py) have memory of their own at each address. When that is full, or there is no place
 for a new connection, the oldest of them is closed, of the host that holds most. A caller with rights needs only a few
 round trips to show them, so it is seldom the oldest.
 
-After a restart all clients connect at once, and each is a stranger at first. So while the oldest stranger is starting, further
-connections wait in the kernel. Not during a flood: they would wait behind it.
+After a restart all clients connect at once, and each is a stranger at first. So while the oldest stranger is starting,
+further connections wait in the kernel. Not during a flood: they would wait behind it.
 """
 
 import socket
@@ -49,8 +49,9 @@ AGE_VARIES: Final = 0.1  # so that clients that connected together do not connec
 
 @attrs.define(eq=False)
 class _Listener:
-    """`connections` are those that were accepted here and are still open, `by_host` how many each host has. `refused` found no room since
-    the last check."""
+    """`connections` are those that were accepted here and are still open, `by_host` how many each host has. `refused`
+    found no room since the last check.
+    """
 
     socket: socket.socket
     tls_context: Callable[[], SSLContext] | None
@@ -76,8 +77,9 @@ class _Listener:
 
 
 class GrpcServer:
-    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS. Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process
-    that has other work."""
+    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS. Connections
+    live for about `age_s_max`, and end without a failed call. `turns` is for a process that has other work.
+    """
 
     def __init__(
         self,
@@ -164,8 +166,8 @@ class GrpcServer:
         return sum(connection.http2.greeted for listener in plain for connection in listener.connections)
 
     async def drain(self) -> None:
-        """Accept no more connections, ask clients to connect elsewhere, and wait until every call has its answer. A client shows that it has
-        the last ones by closing its side; it gets some seconds for that.
+        """Accept no more connections, ask clients to connect elsewhere, and wait until every call has its answer. A
+        client shows that it has the last ones by closing its side; it gets some seconds for that.
 
         Cancellation: the rest can be waited for with another call.
         """
@@ -184,7 +186,8 @@ class GrpcServer:
             connection.go_away()
 
     def _receive(self) -> None:
-        """While several clients are sending, look again: the calls that others have sent meanwhile then share the work of this pass.
+        """While several clients are sending, look again: the calls that others have sent meanwhile then share the work
+        of this pass.
 
         No socket has a second turn. The end of a connection would close it before its answers have left.
         """
@@ -331,8 +334,9 @@ class GrpcServer:
             connection.check()
 
     def _make_room(self, listener: _Listener) -> None:
-        """Ask clients without calls to connect again, as many as found no room: first those of the host that has most, and of these the ones
-        that have made no call for longest. Others may then be first."""
+        """Ask clients without calls to connect again, as many as found no room: first those of the host that has most,
+        and of these the ones that have made no call for longest. Others may then be first.
+        """
         idle = [connection for connection in listener.connections if connection.idle_s] if listener.refused else []
         order = lambda connection: (listener.by_host[connection.host], connection.idle_s)  # noqa: E731
         for connection in nlargest(min(listener.refused, ACCEPTS_AT_ONCE), idle, key=order):
@@ -350,7 +354,9 @@ class GrpcServer:
 
 
 def _listen(address: str) -> list[socket.socket]:
-    """A socket at each place of `address` that this machine has: "localhost" names ::1 also where there is no IPv6. Raises OSError."""
+    """A socket at each place of `address` that this machine has: "localhost" names ::1 also where there is no IPv6.
+    Raises OSError.
+    """
     host, _, port = address.rpartition(":")
     places = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     listening: list[socket.socket] = []
@@ -376,9 +382,8 @@ def _listen_at(family: int, place: tuple[Any, ...]) -> socket.socket:
         listening.setblocking(False)
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
-            listening.setsockopt(
-                socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0
-            )  # "[::]" is every interface, for IPv4 as well
+            # "[::]" is every interface, for IPv4 as well.
+            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         listening.bind(place)
         listening.listen(BACKLOG)
     except BaseException:

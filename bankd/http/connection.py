@@ -49,7 +49,8 @@ class HttpConnection:
             if not isinstance(event, h11.Request):
                 return None
             request = _read_request(event)
-            http.next_event()  # the end of a request without a body; one with a body is answered, and ends the connection
+            # The end of a request without a body; one with a body is answered, and ends the connection.
+            http.next_event()
         except (h11.RemoteProtocolError, ValueError) as error:
             why = Refusal(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", f"this is no request that can be read: {error}")
             status = error.error_status_hint if isinstance(error, h11.RemoteProtocolError) else 400

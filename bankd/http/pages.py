@@ -1,13 +1,13 @@
 """What a page is: a function from a request to a response.
 
-To add a page, write its function, add it to the pages of the node (`bankd/node/monitor/pages.py`) or of the gateway, and say in `PAGES`
-(`bankd/auth/roles.py`) which roles may read it.
+To add a page, write its function, add it to the pages of the node (`bankd/node/monitor/pages.py`) or of the gateway,
+and say in `PAGES` (`bankd/auth/roles.py`) which roles may read it.
 
-The function never waits, so all that it shows is of the same moment. It may take half a millisecond. If it takes longer to write that down,
-the body is an iterator, and other tasks run between its pieces. Only one page is made at a time.
+The function never waits, so all that it shows is of the same moment. It may take half a millisecond. If it takes longer
+to write that down, the body is an iterator, and other tasks run between its pieces. Only one page is made at a time.
 
-A response that goes on, such as server-sent events, has an async generator as its body. It should yield something every few seconds: only a
-failed send shows that the reader is gone.
+A response that goes on, such as server-sent events, has an async generator as its body. It should yield something every
+few seconds: only a failed send shows that the reader is gone.
 """
 
 import json

@@ -1,12 +1,13 @@
 """Serve pages over HTTP, beside work that matters more. It runs on trio and on asyncio.
 
-Pages must never delay a node, however many ask for them and however slowly they read. So the server takes at most about a tenth of
-the event loop's time, and everyone else waits:
+Pages must never delay a node, however many ask for them and however slowly they read. So the server takes at most about
+a tenth of the event loop's time, and everyone else waits:
 - After each connection that it accepts, it pauses. Further ones wait in the kernel.
 - It makes one page at a time, in pieces if it is long, and after each it pauses for nine times as long as that took.
-- It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting for a request
-  the longest.
-- A connection that has shown no rights is replaced first, whatever it is doing. After STRANGER_S_MAX it gets no more answers.
+- It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting
+  for a request the longest.
+- A connection that has shown no rights is replaced first, whatever it is doing. After STRANGER_S_MAX it gets no
+  more answers.
 """
 
 import logging
@@ -140,7 +141,9 @@ class HttpServer:
                 self._waiting.pop(scope, None)
 
     def _end_oldest(self) -> bool:
-        """End the oldest connection without rights, or else the one that has waited for a request the longest. False: there is none."""
+        """End the oldest connection without rights, or else the one that has waited for a request the longest. False:
+        there is none.
+        """
         candidates = self._strangers or self._waiting
         oldest = next(iter(candidates), None)
         if oldest is None:

@@ -1,7 +1,7 @@
 """Read files that a command must not change, and say why one cannot be read.
 
-There are two kinds of failure. The user can correct a wrong path or a missing permission: that ends the command. If the disk cannot read a
-place in a file, that is damage like any other, and is reported with its offset.
+There are two kinds of failure. The user can correct a wrong path or a missing permission: that ends the command. If the
+disk cannot read a place in a file, that is damage like any other, and is reported with its offset.
 """
 
 import errno
@@ -65,7 +65,9 @@ def is_directory(path: Path) -> bool:
 
 
 def first_bytes(path: Path, size: int) -> bytes:
-    """Return up to `size` bytes from the beginning of a file. Raises FileUnusable: it is not there, no file, or not for us to read."""
+    """Return up to `size` bytes from the beginning of a file. Raises FileUnusable: it is not there, no file,
+    or not for us to read.
+    """
     with closing(open_read_only(path)) as file:
         return file.pread(size, 0)
 

@@ -8,7 +8,8 @@ import attrs
 from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex
 
-# States of files, as JSON has them. Files in the last three are not checked, see verify.py. A segment may also be sealed, open or unused.
+# States of files, as JSON has them. Files in the last three are not checked, see verify.py.
+# A segment may also be sealed, open or unused.
 SOUND: Final = "sound"
 DAMAGED: Final = "damaged"
 UNREADABLE: Final = "unreadable"

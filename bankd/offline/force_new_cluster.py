@@ -1,15 +1,15 @@
 """`bankd force-new-cluster`: begin a new cluster with the data of one survivor, after a majority of the voters is lost.
 
-Raft stops without a majority, because the last acknowledged writes may exist only in the lost logs. So an operator decides: the
-command says which data may be missing, and asks for the cluster's name. The node must be stopped and its directory sound, and the
-other nodes that answer must be too few for a majority. The steps:
+Raft stops without a majority, because the last acknowledged writes may exist only in the lost logs. So an operator
+decides: the command says which data may be missing, and asks for the cluster's name. The node must be stopped and its
+directory sound, and the other nodes that answer must be too few for a majority. The steps:
 
     1. Check the directory and replay its whole log, committed or not: its last entries may have been acknowledged.
     2. Write the result as the first snapshot of a cluster with a new id, whose only voter is this node.
     3. Put that in the place of the old directory, and keep the old one (storage/install_data_dir.py).
 
-The new cluster keeps accounts, balances, recorded outcomes, index, term, time, digest and the cluster version. So a transfer that is sent again gets its
-recorded answer.
+The new cluster keeps accounts, balances, recorded outcomes, index, term, time, digest and the cluster version. So a
+transfer that is sent again gets its recorded answer.
 
 Limits: the ledger must fit into memory, and a snapshot and a new log onto the disk next to the old ones.
 """
@@ -79,7 +79,8 @@ class Survivor:
 
 
 def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
-    """Print what the node has and what may be lost, ask for confirmation, and begin the new cluster. `give_up`: the name, if a flag gave it.
+    """Print what the node has and what may be lost, ask for confirmation, and begin the new cluster. `give_up`:
+    the name, if a flag gave it.
 
     Raises:
       NotConfirmed, SurvivorUnusable, FileUnusable, DataDirForeign, DataDirLocked, DataDirUnusable: nothing was changed.
@@ -158,8 +159,8 @@ def require_lost_quorum(survivor: Survivor) -> None:
     answering = _answering(survivor)
     if has_quorum(configuration, answering | {name}):
         raise SurvivorUnusable(
-            f"the cluster still has a majority: {name} and {' '.join(sorted(answering))}, which answer (start {name} with "
-            "`bankd serve`; to give up the others, stop them first)"
+            f"the cluster still has a majority: {name} and {' '.join(sorted(answering))}, which answer "
+            f"(start {name} with `bankd serve`; to give up the others, stop them first)"
         )
 
 

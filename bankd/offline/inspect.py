@@ -4,8 +4,8 @@ Nothing is locked: while a node runs, the end of the log may be read during a wr
 A log is shown segment by segment, line by line, so that a pipe gets the first line immediately; with a range of
 indexes only the entries in it, and damage, which is never left out.
 
-A snapshot is read completely: checksums, content id, rows, sums, and that the header matches them. A backup is such a file, under any name.
-`bankd verify` shows a single snapshot in the same way.
+A snapshot is read completely: checksums, content id, rows, sums, and that the header matches them. A backup is such a
+file, under any name. `bankd verify` shows a single snapshot in the same way.
 """
 
 import json
@@ -121,7 +121,8 @@ def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content:
     found = [directory / name for name in list_names(directory) if name.endswith(suffixes)]
     if not found:
         raise FileUnusable(
-            f"{path} holds no {content}: there is no file that ends in {' or '.join(suffixes)} (name a data directory, its {subdirectory}/, or a {one})"
+            f"{path} holds no {content}: there is no file that ends in {' or '.join(suffixes)} "
+            f"(name a data directory, its {subdirectory}/, or a {one})"
         )
     return found
 

@@ -6,11 +6,12 @@ The rules are those of a starting node (storage/log/recovery.py). Two things are
   (indexes, terms, where the next segment must begin) is checked up to the first damage only;
 - zeros after a seal are checked as well. No node reads them, but they were zeros when they were written.
 
-Where the first segments were deleted, the log continues where the first remaining one says. `base_index` shows whether a snapshot
-reaches that far; that is not checked here.
+Where the first segments were deleted, the log continues where the first remaining one says. `base_index` shows whether
+a snapshot reaches that far; that is not checked here.
 
-Flipped bits go unnoticed in files that no start reads: `spare.tmp` and `short.tmp` (overwritten before use), `META.tmp`, the pid in `LOCK`. A
-bit flipped in the zeros after the last batch is found, and looks like the rest of an unfinished write: cutting it off loses nothing.
+Flipped bits go unnoticed in files that no start reads: `spare.tmp` and `short.tmp` (overwritten before use),
+`META.tmp`, the pid in `LOCK`. A bit flipped in the zeros after the last batch is found, and looks like the rest of an
+unfinished write: cutting it off loses nothing.
 """
 
 from collections.abc import Sequence
@@ -31,7 +32,8 @@ from bankd.types import LogIndex
 class LogCheck(LogReader):
     """Reads a whole log, and notes damage instead of raising it.
 
-    `stops`: why a starting node ends at this log, if it does so before it finds damage. `places`: the file of each entry, and the offset of its batch.
+    `stops`: why a starting node ends at this log, if it does so before it finds damage. `places`: the file of each
+    entry, and the offset of its batch.
     """
 
     def __init__(self, owner: Owner | None) -> None:

@@ -1,16 +1,18 @@
 """`bankd recover`: bring back a node that lost its disk. It runs on that node's machine.
 
-A voter with an empty directory has forgotten its votes and acknowledgements, and could vote twice in one term. So the cluster removes
-the old member and adds a new one with the same name: first as a learner, and as a voter once it has all data. The steps:
+A voter with an empty directory has forgotten its votes and acknowledgements, and could vote twice in one term. So the
+cluster removes the old member and adds a new one with the same name: first as a learner,
+and as a voter once it has all data. The steps:
 
-    1. Check the data directory. It may be empty, or hold an unfinished attempt, or a log without any write: a supervisor may have
-       started the node on its new disk.
+    1. Check the data directory. It may be empty, or hold an unfinished attempt, or a log without any write: a
+       supervisor may have started the node on its new disk.
     2. Ask the leader for the members. Without a leader the cluster cannot change them.
     3. Start the node. It joins through the addresses in its configuration, `cluster.bootstrap` or `cluster.join`.
-    4. Replace the member (client/cluster_operations.py), and stop the node. The operator then starts it with `bankd serve`.
+    4. Replace the member (client/cluster_operations.py), and stop the node. The operator then starts it
+       with `bankd serve`.
 
-An interrupted command does no harm: the same command continues. It also adds a node that is not a member, which happens after
-`bankd force-new-cluster`.
+An interrupted command does no harm: the same command continues. It also adds a node that is not a member, which happens
+after `bankd force-new-cluster`.
 """
 
 import sys
@@ -58,7 +60,8 @@ class NotRecovered(NodeError):
 
 
 def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
-    """Describe the plan, ask for confirmation, carry it out, and return the exit code. `token`: an operator's, if the cluster wants one.
+    """Describe the plan, ask for confirmation, carry it out, and return the exit code. `token`: an operator's,
+    if the cluster wants one.
 
     Raises:
       DataDirUnusable, DataDirLocked: the directory holds something else, or is in use.
@@ -99,7 +102,8 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
 
 
 def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
-    """Return the identity of a directory that an earlier attempt made, or in which nothing was written. None: empty or missing.
+    """Return the identity of a directory that an earlier attempt made, or in which nothing was written. None:
+    empty or missing.
 
     Raises:
       DataDirUnusable: it holds something else.
@@ -125,8 +129,8 @@ def _is_blank(disk: Disk, path: Path) -> bool:
 
 def not_empty(path: Path | str, why: str) -> DataDirUnusable:
     return DataDirUnusable(
-        f"the data directory {path} is not empty ({why}). Nothing was changed: if it is sound, start the node with `bankd serve`; "
-        f"if not, move it away with mv {path} {path}.lost, and run this command again"
+        f"the data directory {path} is not empty ({why}). Nothing was changed: if it is sound, start the node with "
+        f"`bankd serve`; if not, move it away with mv {path} {path}.lost, and run this command again"
     )
 
 
@@ -140,8 +144,8 @@ def find_leader(config: Config, token: str = "") -> NodeStatus:
     others = config.cluster.join
     if not others:
         raise NotRecovered(
-            f"the configuration of {config.node.id} names no other node (add a running node to cluster.join; if {config.node.id} "
-            "was the only node, only a backup has its data: run bankd restore)"
+            f"the configuration of {config.node.id} names no other node (add a running node to cluster.join; "
+            f"if {config.node.id} was the only node, only a backup has its data: run bankd restore)"
         )
     give_up_at = time.monotonic() + LEADER_ELECTION_TIMEOUTS * config.raft.election_timeout_s
     try:
@@ -170,8 +174,9 @@ def why_no_leader(config: Config, answers: Answers) -> str:
     there = " ".join(sorted(status.node_id for status in statuses))
     voters = sorted({member.node_id for status in statuses for member in status.members if member.voter})
     return (
-        f"only {there} of the voters {' '.join(voters)} can be reached, and without a majority the cluster cannot add a node: start the "
-        "others; if their disks are lost too, stop one survivor, and run bankd force-new-cluster CONFIG there"
+        f"only {there} of the voters {' '.join(voters)} can be reached, and without a majority the cluster cannot add "
+        "a node: start the others; if their disks are lost too, stop one survivor, "
+        "and run bankd force-new-cluster CONFIG there"
     )
 
 
@@ -192,7 +197,8 @@ def require_lost_node(config: Config, leader: NodeStatus, begun: Identity | None
     if member.connected and not member.outside:
         where = f"{leader.node_id} reaches it at {member.address}"
         raise NotRecovered(
-            f"{name} is running, and has lost nothing: {where} (check that this is the right machine; if it is, stop {name} first)"
+            f"{name} is running, and has lost nothing: {where} (check that this is the right machine; "
+            f"if it is, stop {name} first)"
         )
     if begun is not None and begun.id_given and member.identity != begun.directory_id:
         raise not_empty(path, f"it is an older one: {name} has used another directory since")
@@ -235,7 +241,8 @@ async def serve_until_member(
 ) -> None:
     """Serve until this node is a member with all data, or until `shutdown` is set. `done` receives the new members.
 
-    `has_begun`: the cluster may know this directory already. The node must run before the change, or it would be removed again.
+    `has_begun`: the cluster may know this directory already. The node must run before the change,
+    or it would be removed again.
 
     Raises:
       NodeError: possibly in a group: what made the node end, or why it is not taken in.

@@ -1,11 +1,12 @@
 """Run the entries of a log through a ledger, as every node does, and check that the balances add up.
 
-The replay begins where a node may begin: with an empty ledger if the log goes back to its first entry, or with the oldest sound
-snapshot that the log continues. Every later snapshot is compared with the state that the log gives at its index: digest, members,
-row by row. If one differs, that is damage, and the replay continues from the snapshot, as a node would.
+The replay begins where a node may begin: with an empty ledger if the log goes back to its first entry, or with the
+oldest sound snapshot that the log continues. Every later snapshot is compared with the state that the log gives at its
+index: digest, members, row by row. If one differs, that is damage, and the replay continues from the snapshot,
+as a node would.
 
-A log does not say which of its last entries are committed: a new leader may replace those that no majority has. All entries are
-replayed, so the digest at the end is the cluster's only if all of them are committed.
+A log does not say which of its last entries are committed: a new leader may replace those that no majority has. All
+entries are replayed, so the digest at the end is the cluster's only if all of them are committed.
 """
 
 from collections import deque

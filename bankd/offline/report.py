@@ -1,6 +1,7 @@
 """The result of a verification as values, and how it looks: text for people, JSON for programs.
 
-*Damage*: a byte, a file or the order of files is not as it was written. A *note* is what a crash may leave, and the next start repairs.
+*Damage*: a byte, a file or the order of files is not as it was written. A *note* is what a crash may leave,
+and the next start repairs.
 """
 
 import textwrap

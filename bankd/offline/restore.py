@@ -1,16 +1,18 @@
 """`bankd restore`: begin a new cluster from a backup. It creates the data directory of one of its nodes.
 
-Run on every node with that node's configuration, it gives all of them the same cluster: the cluster's id follows from its name,
-its first members and the backup (snapshot/start.py), and so do the snapshot's bytes. So the nodes need not agree on it by a vote.
+Run on every node with that node's configuration, it gives all of them the same cluster: the cluster's id follows from
+its name, its first members and the backup (snapshot/start.py), and so do the snapshot's bytes.
+So the nodes need not agree on it by a vote.
 
-Unchanged: accounts, balances, every recorded outcome, term, time, digest and the cluster version. So a transfer that is sent again gets its recorded
-answer. New: the cluster's id, so nodes of the old cluster and of this one refuse each other; and the members, which are those of `bootstrap`.
+Unchanged: accounts, balances, every recorded outcome, term, time, digest and the cluster version. So a transfer that is
+sent again gets its recorded answer. New: the cluster's id, so nodes of the old cluster and of this one refuse each
+other; and the members, which are those of `bootstrap`.
 
-The log begins after the snapshot, with the term of its last entry and no vote: no node of this cluster has voted yet. It also begins after
-all that the old cluster may have committed since the backup (`base_index_after`).
+The log begins after the snapshot, with the term of its last entry and no vote: no node of this cluster has voted yet.
+It also begins after all that the old cluster may have committed since the backup (`base_index_after`).
 
-Limits: two clusters that are restored from one backup, with the same name and members, have the same id. Give the second another name. The
-logs of both begin at the same index.
+Limits: two clusters that are restored from one backup, with the same name and members, have the same id. Give the
+second another name. The logs of both begin at the same index.
 """
 
 import json
@@ -122,10 +124,11 @@ def create_with_state(
     ids_from: Iterable[Path],
     peers: Mapping[NodeId, Start] | None = None,
 ) -> None:
-    """Make a data directory for a new cluster, with the snapshot of an old one, and a log that begins after it and holds no vote.
+    """Make a data directory for a new cluster, with the snapshot of an old one, and a log that begins after it and
+    holds no vote.
 
-    `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the first start takes some 20 s
-    for 10 million transfers.
+    `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the
+    first start takes some 20 s for 10 million transfers.
 
     Raises as `create_data_dir`, and SnapshotDamaged.
     """
@@ -161,9 +164,10 @@ def _segments_in(directories: Iterable[Path]) -> list[Path]:
 def base_index_after(index: LogIndex) -> LogIndex:
     """Return where the log of a new cluster begins that has the state after this index of an old one.
 
-    The old cluster may have committed more entries, which are lost. A client may have the position of a change there, or an index that it has
-    seen. The entries of the new cluster come after all of these, so a watch that continues there misses none. The ledger is as if the indexes
-    between were entries without commands. (In etcd, `--bump-revision` does this for watches.)
+    The old cluster may have committed more entries, which are lost. A client may have the position of a change there,
+    or an index that it has seen. The entries of the new cluster come after all of these, so a watch that continues
+    there misses none. The ledger is as if the indexes between were entries without commands. (In etcd,
+    `--bump-revision` does this for watches.)
     """
     return LogIndex((index // INDEX_STEP + 1) * INDEX_STEP)
 

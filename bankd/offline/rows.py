@@ -1,7 +1,7 @@
 """The content of a log's files as rows: one for each segment header, each record, and each damage.
 
-Pure: bytes in, rows out. A row has fields for programs (`holds`) and a few words for people (`text`). Rows show what the bytes say, whichever node
-wrote them. Bytes that cannot be read have a row that says what was expected there.
+Pure: bytes in, rows out. A row has fields for programs (`holds`) and a few words for people (`text`). Rows show what
+the bytes say, whichever node wrote them. Bytes that cannot be read have a row that says what was expected there.
 """
 
 from collections.abc import Iterator

@@ -1,6 +1,7 @@
 """Check the small files of a data directory: META, REFILL, PEERS, and `wal/STATE`, the copy of term and vote.
 
-- REFILL marks a node that must be refilled. A marker that cannot be read still counts as one (storage/log/damaged_log.py).
+- REFILL marks a node that must be refilled. A marker that cannot be read still counts as one
+  (storage/log/damaged_log.py).
 - PEERS lists the peers that this node has met. A start ignores a damaged one (storage/peer_starts.py).
 - `wal/STATE` also shows whether the log has lost a term or a vote.
 
@@ -32,7 +33,9 @@ STATE_FILE: Final = f"{WAL}/{STATE}"
 
 @attrs.frozen
 class FileCheck(Generic[T]):
-    """One small file. `lines` is empty if there is none; `content` is None then, and if the disk does not give it back."""
+    """One small file. `lines` is empty if there is none; `content` is None then, and if the disk does not give
+    it back.
+    """
 
     file: str
     lines: Sequence[FileLine] = ()

@@ -1,15 +1,18 @@
 """Predict what a node would do if it started with a data directory, from the files that verify.py has checked.
 
-A start and this module ask the same function what to do (snapshot/start_decision.py). This module adds where a start ends because it cannot use a
-file: META is damaged, the disk does not return a file, or a file belongs to another node or cluster.
+A start and this module ask the same function what to do (snapshot/start_decision.py). This module adds where a start
+ends because it cannot use a file: META is damaged, the disk does not return a file, or a file belongs to another node
+or cluster.
 
-A log is replaced only if term and vote are certain, too. A *refilling* node does not vote until a leader has sent it all data again.
+A log is replaced only if term and vote are certain, too. A *refilling* node does not vote until a leader has sent it
+all data again.
 
-If the newest snapshot is damaged, that alone loses nothing. Either the log holds the same entries; or a leader had sent that snapshot, and nothing
-after the log was ever acknowledged.
+If the newest snapshot is damaged, that alone loses nothing. Either the log holds the same entries; or a leader had sent
+that snapshot, and nothing after the log was ever acknowledged.
 
-Limits: a start knows the first members from the configuration file. This module takes the voters from the newest snapshot whose
-header can be read, or from the first configuration in the log. If there is neither, it assumes that other nodes exist.
+Limits: a start knows the first members from the configuration file. This module takes the voters from the newest
+snapshot whose header can be read, or from the first configuration in the log. If there is neither,
+it assumes that other nodes exist.
 """
 
 from collections.abc import Sequence

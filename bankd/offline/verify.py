@@ -1,9 +1,11 @@
 """`bankd verify`: is everything in this data directory as it was written, and do the balances add up?
 
-The directory is locked for readers, so that no node changes it meanwhile. The report lists every file. Some are not checked: temporary ones, which no
-start reads; old ones, which a start has replaced; and unknown ones, which the verdict counts.
+The directory is locked for readers, so that no node changes it meanwhile. The report lists every file. Some are not
+checked: temporary ones, which no start reads; old ones, which a start has replaced; and unknown ones,
+which the verdict counts.
 
-Snapshots are read first, row by row. Then the log is checked, and replayed: from the oldest snapshot that it continues, to its end.
+Snapshots are read first, row by row. Then the log is checked, and replayed: from the oldest snapshot that it continues,
+to its end.
 """
 
 import json
@@ -192,7 +194,9 @@ def _notes(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[Finding]:
 
 
 def require_data_dir(path: Path) -> None:
-    """Raise FileUnusable, or DataDirUnusable, if this is not a data directory, or a command that changes it was interrupted."""
+    """Raise FileUnusable, or DataDirUnusable, if this is not a data directory, or a command that changes it
+    was interrupted.
+    """
     names = list_names(path)
     if (path / NEXT / META).exists():
         raise DataDirUnusable(

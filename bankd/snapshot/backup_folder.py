@@ -1,4 +1,6 @@
-"""Backups in a folder: a snapshot, and beside it the history files that it lists. Later backups share these files, so each adds only what is new."""
+"""Backups in a folder: a snapshot, and beside it the history files that it lists. Later backups share these files, so
+each adds only what is new.
+"""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -21,7 +23,8 @@ from bankd.types import ClusterId
 PIECE_BYTES: Final = 1 << 20
 FIRST_PART: Final = 1  # asking for the first byte gives a whole part, which has the header
 
-# Reads the stream of a snapshot (snapshot_format.py) from `begin` on, and passes it on, up to the byte `end` or the end of a part.
+# Reads the stream of a snapshot (snapshot_format.py) from `begin` on, and passes it on,
+# up to the byte `end` or the end of a part.
 Fetch = Callable[[int, int, Callable[[bytes], object]], None]
 
 
@@ -47,7 +50,8 @@ class BackupFolder:
         name = file_name(header.index, header.term, header.cluster_version)
         if not (replace or self._may_replace(self.path / name, header.cluster_id)):
             raise FileUnusable(
-                f"{self.path / name} is no backup of cluster {header.cluster_id:016x} (name another folder, or replace the file with --force)"
+                f"{self.path / name} is no backup of cluster {header.cluster_id:016x} "
+                "(name another folder, or replace the file with --force)"
             )
         draft = create(self.path / name)
         try:
@@ -103,7 +107,9 @@ def _content_id(path: Path) -> bytes:
 
 @attrs.frozen
 class PendingBackup:
-    """A snapshot that was fetched, and still has a temporary name. `draft.publish(name)` follows when it is verified."""
+    """A snapshot that was fetched, and still has a temporary name. `draft.publish(name)` follows when it
+    is verified.
+    """
 
     draft: PendingFile
     name: str

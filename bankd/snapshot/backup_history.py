@@ -1,7 +1,7 @@
 """The history files of a snapshot that is read by its path: a backup, or a file of a data directory.
 
-They follow in the same file, lie next to it, or in the data directory's `hist/`. Nothing is written, so a backup may be on a read-only medium.
-This module is for `bankctl`, too, and loads no numpy.
+They follow in the same file, lie next to it, or in the data directory's `hist/`. Nothing is written, so a backup may be
+on a read-only medium. This module is for `bankctl`, too, and loads no numpy.
 """
 
 from array import array
@@ -93,7 +93,9 @@ class BackupHistory:
         return self._readers[file]
 
     def filed(self) -> Filed | None:
-        """Return what the snapshot's state has in files, without an index of ids. Raises SnapshotDamaged: their rows have gaps."""
+        """Return what the snapshot's state has in files, without an index of ids. Raises SnapshotDamaged:
+        their rows have gaps.
+        """
         files, ends = self._snapshot.header.files, dict.fromkeys(RowKind, 0)
         for file in files:
             reader = self.reader(file)
@@ -103,7 +105,8 @@ class BackupHistory:
         return Filed(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> None:
-        """Read all transfers, and check that opening balances and transfers give the balances (M4). `watch` gets the bytes that were read.
+        """Read all transfers, and check that opening balances and transfers give the balances (M4).
+        `watch` gets the bytes that were read.
 
         Raises SnapshotDamaged: they do not, or a file is not the one that the snapshot lists.
         """

@@ -1,10 +1,10 @@
 """Snapshot files by their path: open one, verify it, create one. A backup is such a file.
 
-A snapshot is verified by reading all of it and restoring its ledger, as a node that starts from it would do. The transfers in history files are read one
-after the other, and take no memory.
+A snapshot is verified by reading all of it and restoring its ledger, as a node that starts from it would do. The
+transfers in history files are read one after the other, and take no memory.
 
-There are two kinds of failure. The user can correct a wrong path or a missing permission: that is raised. Damage is a result, together with
-everything that can still be read.
+There are two kinds of failure. The user can correct a wrong path or a missing permission: that is raised. Damage is a
+result, together with everything that can still be read.
 
 Files are opened for reading only, so a backup may be on a read-only medium.
 """
@@ -54,8 +54,9 @@ class Content:
 
 @attrs.frozen
 class Found:
-    """The result of `verify`: `content` of a sound file, or `damage`. Header and configuration of a damaged file are present if they can be
-    read, but may be wrong."""
+    """The result of `verify`: `content` of a sound file, or `damage`. Header and configuration of a damaged file are
+    present if they can be read, but may be wrong.
+    """
 
     size_bytes: int
     header: SnapshotHeader | None = None
@@ -119,13 +120,16 @@ def open_read_only(path: Path) -> OsFile:
 
 
 def refuse_backup_folder(path: Path) -> None:
-    """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one. Their names begin with their index."""
+    """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one.
+    Their names begin with their index.
+    """
     if backups := [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]:
         raise FileUnusable(f"{path} is a folder of backups (name one of them; the newest is {max(backups)})")
 
 
 def read_state(reader: SnapshotReader, watch: Watch = lambda _size, _total: None, filed: Filed | None = None) -> State:
-    """Read the whole snapshot and return the state that it is. `filed`: its history files; None: they are looked for, and ids in them are not known.
+    """Read the whole snapshot and return the state that it is. `filed`: its history files; None: they are looked for,
+    and ids in them are not known.
 
     Raises:
       SnapshotDamaged: its bytes, its rows or its header are wrong.

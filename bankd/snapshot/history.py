@@ -1,10 +1,11 @@
 """Write the oldest transfers and requests to history files before a snapshot, and restore a state that has such files.
 
-All nodes write the same files: file `k` of a kind has its rows `k * file_rows` to `(k + 1) * file_rows - 1`, and takes no part in a snapshot before
-it is complete. A crash leaves files that no snapshot lists yet. The next snapshot needs the same ones, and writes them again.
+All nodes write the same files: file `k` of a kind has its rows `k * file_rows` to `(k + 1) * file_rows - 1`, and takes
+no part in a snapshot before it is complete. A crash leaves files that no snapshot lists yet. The next snapshot needs
+the same ones, and writes them again.
 
-A call that blocks waits for one or two turns of a busy event loop, and for the interpreter's lock after each of its system calls. So there are few,
-and each does much.
+A call that blocks waits for one or two turns of a busy event loop, and for the interpreter's lock after each of its
+system calls. So there are few, and each does much.
 """
 
 from array import array
@@ -127,7 +128,8 @@ def _encode_transfers(
         yield None
         if count % BLOCKS_STEP == 0:
             yield from blocking(writer.flush)
-    # The pages are cut on the event loop: in a thread, each of their many small steps would wait for the interpreter's lock.
+    # The pages are cut on the event loop: in a thread, each of their many small steps would wait for the
+    # interpreter's lock.
     for count, page in enumerate((yield from blocking(lambda: columns.pages(rows.start, balances))), 1):
         writer.add_page(page)
         if count % PAGES_STEP == 0:
@@ -145,7 +147,8 @@ def _encode_requests(state: FrozenState, writer: HistoryWriter, ids: TableBuilde
 def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_report) -> Restored | None:
     """Restore the newest snapshot that is sound, reading each at most once; blocks. The store learns which are not.
 
-    A snapshot needs only the ids of its history files. The files themselves are read later: if one is damaged, this node gets it from another one.
+    A snapshot needs only the ids of its history files. The files themselves are read later: if one is damaged, this
+    node gets it from another one.
 
     Raises:
       DataDirForeign: a newer program, or another cluster, wrote it.

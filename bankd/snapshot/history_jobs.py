@@ -1,10 +1,12 @@
 """Look after the history files of a node: read rows for the replica, check the files, and keep the id index in order.
 
-`reading_rows` looks up ids, and `reading_pages` reads pages of histories, which take longer. Entries of the log wait for rows alone. `checking` reads
-all files and the index from time to time, so that damage is found early. `tidying` merges segments of the index, and makes damaged ones again.
+`reading_rows` looks up ids, and `reading_pages` reads pages of histories, which take longer. Entries of the log wait
+for rows alone. `checking` reads all files and the index from time to time, so that damage is found early. `tidying`
+merges segments of the index, and makes damaged ones again.
 
-A history file that is damaged, or cannot be read, costs nothing but what needs it: the node keeps its log and its vote, names the file (`unusable`),
-and gets it from another node (node/tasks/history_repair.py). Other snapshots would list the same file, so none is taken for that.
+A history file that is damaged, or cannot be read, costs nothing but what needs it: the node keeps its log and its vote,
+names the file (`unusable`), and gets it from another node (node/tasks/history_repair.py). Other snapshots would list
+the same file, so none is taken for that.
 """
 
 from collections.abc import Callable
@@ -52,7 +54,9 @@ class HistoryJobs:
         return self.reading_rows, self.reading_pages, self.checking, self.tidying
 
     def list_files(self, files: tuple[HistoryFile, ...]) -> None:
-        """A durable snapshot lists these files. All nodes make the same ones, so a shorter list is that of an older state."""
+        """A durable snapshot lists these files. All nodes make the same ones, so a shorter list is that of an
+        older state.
+        """
         if len(files) > len(self._files):
             self._files = files
             self.tidying.put(self._tidy)
@@ -73,7 +77,9 @@ class HistoryJobs:
         self._post(HistoryRead(wanted, result))
 
     def check_later(self) -> None:
-        """Read the next file as a whole, and those that are missing or were unusable, unless that is still being done."""
+        """Read the next file as a whole, and those that are missing or were unusable,
+        unless that is still being done.
+        """
         if self._files:
             self.checking.put(self._check_next)
 

@@ -1,8 +1,8 @@
 """Split long work into steps, so that a node and its simulation run the same code and differ only in how they wait.
 
-Work is a generator that yields steps. A step is a call that may block, which the driver makes before it continues (in a thread, or immediately in a
-simulation), or None: a few milliseconds of work are done, and other tasks may run. An exception of the call is raised where it was yielded.
-Closing the generator abandons the work.
+Work is a generator that yields steps. A step is a call that may block, which the driver makes before it continues (in a
+thread, or immediately in a simulation), or None: a few milliseconds of work are done, and other tasks may run. An
+exception of the call is raised where it was yielded. Closing the generator abandons the work.
 """
 
 from collections import deque
@@ -53,7 +53,9 @@ def next_step(work: Work[T], error: Exception | None = None) -> Step:
 
 
 def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
-    """Leave out the pauses of work while it has done fewer slices than are due, but not so many in a row that heartbeats would be late."""
+    """Leave out the pauses of work while it has done fewer slices than are due, but not so many in a row that
+    heartbeats would be late.
+    """
     error: Exception | None = None
     done = in_a_row = 0
     while True:

@@ -5,12 +5,13 @@
         for _ in builder.take(chunk): ...
     state = builder.finish(header)
 
-A snapshot is sound if its bytes are those that were sealed, its rows form a valid ledger, and its header matches that ledger. The reader of
-the chunks checks the bytes (storage/). This module checks the rest, for every caller that starts from a snapshot, receives, verifies, shows,
-saves or restores one. Index, time and digest of the header are compared with the rows, so a file whose parts belong to different states is refused.
+A snapshot is sound if its bytes are those that were sealed, its rows form a valid ledger, and its header matches that
+ledger. The reader of the chunks checks the bytes (storage/). This module checks the rest, for every caller that starts
+from a snapshot, receives, verifies, shows, saves or restores one. Index, time and digest of the header are compared
+with the rows, so a file whose parts belong to different states is refused.
 
-Limits: what is not in history files is held in memory, about 250 MB for a million transfers. A snapshot alone cannot prove that its digest is the right
-one; the digests of the other nodes at its index can.
+Limits: what is not in history files is held in memory, about 250 MB for a million transfers. A snapshot alone cannot
+prove that its digest is the right one; the digests of the other nodes at its index can.
 """
 
 from collections.abc import Iterator, Mapping
@@ -126,8 +127,8 @@ class Source(Protocol):
 def restore(
     snapshot: SnapshotRef, source: Source, report: Report = no_report, filed: Filed | None = None
 ) -> Work[State]:
-    """Build the state, a block a slice. Reading the next chunk is a call that blocks, and so are the last checks, which go through all accounts.
-    `filed`: its history files.
+    """Build the state, a block a slice. Reading the next chunk is a call that blocks, and so are the last checks, which
+    go through all accounts. `filed`: its history files.
 
     Raises:
       SnapshotDamaged: the file is damaged, holds no valid ledger, or its header does not match it.

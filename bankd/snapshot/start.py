@@ -1,18 +1,19 @@
 """Start a node from its disk, or create a new cluster.
 
-A new cluster begins with the same entry on every node: index 1, term 1, and the configuration that the operator's `bootstrap` names. It is
-identical everywhere, so it needs no election. From the second start on the log says who the members are; the configuration file only
-corrects addresses.
+A new cluster begins with the same entry on every node: index 1, term 1, and the configuration that the operator's
+`bootstrap` names. It is identical everywhere, so it needs no election. From the second start on the log says who the
+members are; the configuration file only corrects addresses.
 
-The cluster's id follows from its name, its first members and the backup that it was restored from, if any. Nodes with different settings
-notice at their first handshake.
+The cluster's id follows from its name, its first members and the backup that it was restored from, if any. Nodes with
+different settings notice at their first handshake.
 
-A node that is not a first member joins: a seed tells it the cluster's id before its directory is made (`Admission`). It begins with an empty
-log and no configuration, and neither votes nor campaigns until a leader gives it both.
+A node that is not a first member joins: a seed tells it the cluster's id before its directory is made (`Admission`). It
+begins with an empty log and no configuration, and neither votes nor campaigns until a leader gives it both.
 
-Later starts restore the newest sound snapshot, and continue with the log after it. If the log does not reach the snapshot, a new log begins
-there. That happens after a crash between the moment when a snapshot of the leader became durable and the moment when the log followed.
-A damaged log is replaced. start_decision.py decides all this; this module reads and changes the disk.
+Later starts restore the newest sound snapshot, and continue with the log after it. If the log does not reach the
+snapshot, a new log begins there. That happens after a crash between the moment when a snapshot of the leader became
+durable and the moment when the log followed. A damaged log is replaced. start_decision.py decides all this; this module
+reads and changes the disk.
 
 A process and a simulated node start by this same code: disk and randomness are passed in, and nothing is logged.
 """
@@ -66,8 +67,9 @@ FIRST_INDEX: Final = LogIndex(1)
 
 @attrs.frozen
 class Admission:
-    """The result of a handshake between a node that joins and a seed: the cluster's id, and the directory id of the node's new
-    directory."""
+    """The result of a handshake between a node that joins and a seed: the cluster's id,
+    and the directory id of the node's new directory.
+    """
 
     cluster_id: ClusterId
     directory_id: DirectoryId
@@ -135,11 +137,12 @@ def open_disk(
     version_max: int = CLUSTER_VERSION_NEWEST,
     report: Report = no_report,
 ) -> Opened:
-    """Open the data directory and read what it holds; on the first start, make it. Blocks. Nothing stays open if it fails.
+    """Open the data directory and read what it holds; on the first start, make it. Blocks.
+    Nothing stays open if it fails.
 
     `new_u64` draws what must not repeat: the directory id, and the nonces of segments and of starts. `loss`: what the
-    process before this one, or this one before it restarted, found out; `boots_seen`: how many starts its peers said that
-    they know of; `admission`: for the first start of a node that joins; `version_max`: see `core.versions`.
+    process before this one, or this one before it restarted, found out; `boots_seen`: how many starts its peers said
+    that they know of; `admission`: for the first start of a node that joins; `version_max`: see `core.versions`.
 
     Raises:
       MustJoin: this is that first start, and there is no admission.
@@ -214,7 +217,9 @@ def _min_free_bytes(storage: StorageSection, disk: Disk, path: Path) -> int:
 
 
 def _voters(config: Config, peers: PeerStarts, restored: Restored | None) -> frozenset[NodeId]:
-    """All nodes that may be voters. Some voters may be known to a damaged log alone, so every known peer counts as one."""
+    """All nodes that may be voters. Some voters may be known to a damaged log alone,
+    so every known peer counts as one.
+    """
     voters = frozenset(_first_addresses(config)) if restored is None else restored.state.configuration.voters
     return voters | peers.seen.keys()
 
@@ -312,10 +317,11 @@ def make_replica(
     entry_bytes_max: int = ENTRY_BYTES_MAX,
     snapshot_rows: int = SNAPSHOT_ROWS,
 ) -> Replica:
-    """The replica as restored from disk. Nothing after the snapshot, or after the first entry, is applied: the next leader
-    says how far to go. The restored state is given away.
+    """The replica as restored from disk. Nothing after the snapshot, or after the first entry, is applied: the next
+    leader says how far to go. The restored state is given away.
 
-    `random` draws election timeouts: they only have to differ between nodes. `options` None: `raft_options`. `snapshot_rows`: see `SnapshotPolicy`.
+    `random` draws election timeouts: they only have to differ between nodes. `options` None: `raft_options`.
+    `snapshot_rows`: see `SnapshotPolicy`.
     """
     snapshot = None if opened.restored is None else opened.restored.snapshot
     has_version = opened.version_max > CLUSTER_VERSION_FIRST
@@ -325,7 +331,8 @@ def make_replica(
         configuration=opened.configuration,
         hard_state=opened.recovered.hard_state,
         entries=opened.recovered.entries,
-        # The first entry is identical on all first members, so it is committed. A node that has lost its state begins without it.
+        # The first entry is identical on all first members, so it is committed. A node that has lost its state begins
+        # without it.
         commit_index=min(FIRST_INDEX, opened.recovered.last_index),
         snapshot=snapshot,
         refilling=opened.refilling,

@@ -1,7 +1,7 @@
 """Decide what a start does with a data directory, from what was found in it. This module reads and changes nothing.
 
-A start (start.py) asks before each step that changes the directory. `bankd verify` (offline/start_forecast.py) asks once, after it has read
-everything, and prints the answer. The first row that applies decides:
+A start (start.py) asks before each step that changes the directory. `bankd verify` (offline/start_forecast.py) asks
+once, after it has read everything, and prints the answer. The first row that applies decides:
 
     found                                                     the start
     the node, or a peer, noticed that it lost data            replaces the log *
@@ -38,9 +38,10 @@ class Action(Enum):
 class Found:
     """What is known of a data directory.
 
-    `voters`: all nodes that may be voters, known peers included; empty: not known. `loss`: what the node noticed while it ran.
-    `unfinished`: what REFILL says, if the new log that it announces does not exist yet. `snapshot`: index and term of the newest sound one.
-    `log`: None if it is damaged or begins too late. It need not be read if there is a `loss`, or something `unfinished`.
+    `voters`: all nodes that may be voters, known peers included; empty: not known. `loss`: what the node noticed while
+    it ran. `unfinished`: what REFILL says, if the new log that it announces does not exist yet. `snapshot`: index and
+    term of the newest sound one. `log`: None if it is damaged or begins too late. It need not be read if there is a
+    `loss`, or something `unfinished`.
     """
 
     node_id: NodeId

@@ -1,9 +1,10 @@
-"""The certificate, key and CAs of one process: load them, check them, and load them again when their files have changed.
+"""The certificate, key and CAs of one process: load them, check them, and load them again when their files
+have changed.
 
 A new certificate is used for new connections. Existing connections keep the old one.
 
-To check the files, the process does a handshake with itself. So it finds a wrong key, an expired certificate or a missing CA at its start,
-with the same errors that a peer would report.
+To check the files, the process does a handshake with itself. So it finds a wrong key, an expired certificate or a
+missing CA at its start, with the same errors that a peer would report.
 """
 
 from collections.abc import Mapping
@@ -43,7 +44,9 @@ class CertificateFiles:
 
 
 class Credentials:
-    """`dialing` and `accepting` are the contexts for new connections. `name` is the one in the certificate, if there is any."""
+    """`dialing` and `accepting` are the contexts for new connections. `name` is the one in the certificate,
+    if there is any.
+    """
 
     name: CertificateName | None
     first_expiry: Certificate | None = None  # In the chain of a node. Clients do not look for it.
@@ -65,7 +68,8 @@ class Credentials:
         """Load the files again if one has changed; then the contexts are new ones. It reads files, and so may block.
 
         Raises:
-          CertificateUnusable: the old certificate stays in use. While the files are replaced one by one, they do not match: call this again.
+          CertificateUnusable: the old certificate stays in use. While the files are replaced one by one,
+            they do not match: call this again.
         """
         contents = {path: read_file(path) for path in attrs.astuple(self._files) if path}
         if contents == self._contents:
@@ -122,7 +126,9 @@ class Credentials:
 
 
 def _do_handshake(dialing: SSLContext, accepting: SSLContext, *, verifies_acceptor: bool) -> TlsSession:
-    """Return the acceptor, which has seen our certificate. A client's certificate is not valid for an acceptor. Raises TlsFailed."""
+    """Return the acceptor, which has seen our certificate. A client's certificate is not valid for an acceptor.
+    Raises TlsFailed.
+    """
     modes = dialing.verify_mode, accepting.verify_mode
     dialing.verify_mode = CERT_REQUIRED if verifies_acceptor else CERT_NONE
     accepting.verify_mode = CERT_REQUIRED

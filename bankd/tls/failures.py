@@ -22,7 +22,8 @@ _VERIFICATION: Final = {
     WRONG_USE: "is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, a gateway's serverAuth)",
 }
 
-# Alerts from the other side, and protocol errors, by a part of OpenSSL's name. For a certificate that is not valid yet the alert is "bad".
+# Alerts from the other side, and protocol errors, by a part of OpenSSL's name. For a certificate that is not valid yet
+# the alert is "bad".
 _ALERTS: Final = {
     "ALERT_UNKNOWN_CA": "it rejected our certificate: it does not know the CA that signed it",
     "ALERT_CERTIFICATE_EXPIRED": "it rejected our certificate, which has expired, or one of its CAs has (make a new one: bankd cert ... --replace)",

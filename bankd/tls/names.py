@@ -1,7 +1,8 @@
 """Who a certificate belongs to: a node or a client of one cluster.
 
-A certificate carries the name as a URI in subjectAltName: bankd://CLUSTER/node/ID or bankd://CLUSTER/client/NAME. Its other names
-count only at the gateway, which is reached by host name. Nodes and clients compare nothing but this URI, so an address may change.
+A certificate carries the name as a URI in subjectAltName: bankd://CLUSTER/node/ID or bankd://CLUSTER/client/NAME. Its
+other names count only at the gateway, which is reached by host name. Nodes and clients compare nothing but this URI,
+so an address may change.
 """
 
 import re

@@ -1,14 +1,15 @@
 """TLS 1.3 on one connection: encrypt what is sent, decrypt what is received. No I/O.
 
 Rules
-- The owner writes everything that `send` returns to the socket, in this order. After `receive` there may be output although the
-  owner has nothing to send: the handshake, or an alert (`has_output`).
-- Data that is sent before the handshake is complete waits for it. So a client sends its Hello, with its token, only to a node of its cluster.
-- A dialer completes its handshake before the other side has checked its certificate (RFC 8446, 2). If the other side rejects it, the next
-  `receive` raises the reason.
+- The owner writes everything that `send` returns to the socket, in this order. After `receive` there may be output
+  although the owner has nothing to send: the handshake, or an alert (`has_output`).
+- Data that is sent before the handshake is complete waits for it. So a client sends its Hello, with its token,
+  only to a node of its cluster.
+- A dialer completes its handshake before the other side has checked its certificate (RFC 8446, 2). If the other side
+  rejects it, the next `receive` raises the reason.
 - A connection may end without a close_notify alert, as after a crash. This is no error, because frames have a length.
-- Keys last for 2**38 bytes (RFC 8446, 5.5), and Python cannot update them. So the owner replaces the connection as soon as it
-  `needs_new_keys`, and closes it when it is `worn_out`.
+- Keys last for 2**38 bytes (RFC 8446, 5.5), and Python cannot update them. So the owner replaces the connection as soon
+  as it `needs_new_keys`, and closes it when it is `worn_out`.
 - A `MemoryBIO` never gives memory back. So data passes through it in pieces, and a session keeps little memory after
   a large message.
 """
@@ -23,7 +24,8 @@ from bankd.tls.names import CertificateName, Holder, name_in_certificate
 
 RECORD_BYTES_MAX: Final = 16 * 1024  # RFC 8446, 5.1: what one read returns at most
 PIECE_BYTES: Final = RECORD_BYTES_MAX + 261  # a whole record, encrypted (5.2)
-# The memory that the other side can make a session take. A handshake takes most: OpenSSL accepts a ClientHello of 128 KiB.
+# The memory that the other side can make a session take. A handshake takes most: OpenSSL accepts a ClientHello
+# of 128 KiB.
 SESSION_BYTES_MAX: Final = 256 * 1024
 HEAD_BYTES: Final = 3  # of a connection: enough to tell TLS from plain text
 
@@ -36,8 +38,8 @@ CheckPeer = Callable[[CertificateName | None], None]
 def is_tls(head: bytes) -> bool:
     """Whether a connection that begins with these HEAD_BYTES bytes speaks TLS.
 
-    A TLS record begins with 0x16, 0x03 and a minor version that is not 0. In plain text these bytes are the length of a Hello, which has
-    at most 4,096 bytes, so its third byte is 0.
+    A TLS record begins with 0x16, 0x03 and a minor version that is not 0. In plain text these bytes are the length of a
+    Hello, which has at most 4,096 bytes, so its third byte is 0.
     """
     return head[0] == 0x16 and head[1] == 0x03 and head[2] != 0
 
@@ -56,10 +58,14 @@ def require_node(cluster: str = "") -> CheckPeer:
 
 
 class TlsSession:
-    """`peer` is the name in the other side's certificate: None before the handshake has ended, and for a client without one."""
+    """`peer` is the name in the other side's certificate: None before the handshake has ended,
+    and for a client without one.
+    """
 
     def __init__(self, context: SSLContext, *, dials: bool, check_peer: CheckPeer = lambda peer: None) -> None:
-        """`check_peer` gets the other side's name before anything is sent to it, and raises TlsFailed if it is the wrong one."""
+        """`check_peer` gets the other side's name before anything is sent to it, and raises TlsFailed if it is the
+        wrong one.
+        """
         self.established = False
         self.ended = False  # the other side sent close_notify
         self.carried_bytes = 0  # in both directions, with what TLS adds
@@ -85,7 +91,9 @@ class TlsSession:
         return self._outgoing.pending > 0
 
     def send(self, data: bytes = b"") -> bytes:
-        """Encrypt `data`, and return all output for the socket. Never fails: if the session is broken, the data is dropped."""
+        """Encrypt `data`, and return all output for the socket. Never fails: if the session is broken,
+        the data is dropped.
+        """
         if not self.established:
             self._waiting.append(data)
         elif len(data) > RECORD_BYTES_MAX:

@@ -1,6 +1,7 @@
 """The spans of a gateway's calls. They continue the trace in a caller's gRPC metadata, or begin one.
 
-The instrumentation that OpenTelemetry has for gRPC is of no use here: it puts the messages of errors into spans, which name accounts.
+The instrumentation that OpenTelemetry has for gRPC is of no use here: it puts the messages of errors into spans,
+which name accounts.
 """
 
 import logging

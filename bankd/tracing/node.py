@@ -1,8 +1,8 @@
 """The spans of a node: one for each call that comes with a trace, and below it one for each node that stored the write.
 
-The log has no trace context, and followers get none. The leader knows when it passed an entry to its disk or sent it to a follower, and
-when that node had it on disk. These are the spans "store log entry". They are made when both times are known: for a slow follower
-after the answer, and for one that is far behind not at all.
+The log has no trace context, and followers get none. The leader knows when it passed an entry to its disk or sent it to
+a follower, and when that node had it on disk. These are the spans "store log entry". They are made when both times are
+known: for a slow follower after the answer, and for one that is far behind not at all.
 
 Limits: a call without a trace gets no span. So who traces, and how much, is decided where a trace begins.
 """
@@ -73,7 +73,9 @@ class LogSpans:
                 self._began(message.to, message.entries, message.entries[-1].index, now_ns)
 
     def add_call(self, call: Context, index: LogIndex, began_ns: int) -> None:
-        """Make the spans of the entry at `index`, unless it was stored before the call began: then this is the answer to a retry."""
+        """Make the spans of the entry at `index`, unless it was stored before the call began:
+        then this is the answer to a retry.
+        """
         for node_id in self._under_way:
             store = self._find(node_id, index)
             if store is None or store.began_ns < began_ns:
@@ -143,7 +145,8 @@ class ConnectionSpans:
         self._received = frame
 
     def follow(self, request: Frame, note: Note | None) -> Note | None:
-        """Begin the span of a call, if it has a trace. Return what takes the answer: it ends the span, and calls `note`.
+        """Begin the span of a call, if it has a trace. Return what takes the answer: it ends the span,
+        and calls `note`.
 
         Raises:
           ProtocolError: what came as a trace is none.

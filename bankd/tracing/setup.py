@@ -1,7 +1,8 @@
 """Say whether this process traces, and set OpenTelemetry up for our own programs.
 
-Tracing is on if the process has a tracer provider. A program that uses the client makes one itself. `bankd serve`, `bankd gateway` and
-`bankctl` make one if OTEL_TRACES_EXPORTER names an exporter. The SDK reads the other variables OTEL_*.
+Tracing is on if the process has a tracer provider. A program that uses the client makes one itself. `bankd serve`,
+`bankd gateway` and `bankctl` make one if OTEL_TRACES_EXPORTER names an exporter. The SDK reads the other
+variables OTEL_*.
 """
 
 import os

@@ -1,10 +1,10 @@
 """What spans of clients and nodes have in common: names, outcomes, and how a trace travels.
 
-A TRACE frame has the W3C trace context of the caller's span. If the calls of several callers share a request, it has those of the others
-as well: the node's span belongs to the first trace, and links to the other ones.
+A TRACE frame has the W3C trace context of the caller's span. If the calls of several callers share a request, it has
+those of the others as well: the node's span belongs to the first trace, and links to the other ones.
 
-Attributes follow the semantic conventions for remote procedure calls. None has an account, an id, a memo or a token, and neither have
-the messages of errors, so spans get only their reasons.
+Attributes follow the semantic conventions for remote procedure calls. None has an account, an id, a memo or a token,
+and neither have the messages of errors, so spans get only their reasons.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,9 @@ def make_tracer() -> Tracer:
 
 
 def name_of(method: int) -> str:
-    """Such as "SubmitTransfers". For a method that this node does not know, as a newer client may call, the name of the system."""
+    """Such as "SubmitTransfers". For a method that this node does not know, as a newer client may call,
+    the name of the system.
+    """
     return Method(method).name.title().replace("_", "") if method in METHODS else SYSTEM
 
 

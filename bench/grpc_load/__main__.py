@@ -1,8 +1,9 @@
 """Compare a node and a gateway with etcd, for callers that speak gRPC: `python -m bench.grpc_load`.
 
-Three durable nodes of each are up on this machine, and one gateway. Callers are connected to the node that leads, to the gateway, or to etcd's
-leader. In each round each of them does the same work, one right after the other. So does a bare handler, which answers each call at once.
-Rounds are many and short, because the speed of a virtual machine changes from second to second.
+Three durable nodes of each are up on this machine, and one gateway. Callers are connected to the node that leads, to
+the gateway, or to etcd's leader. In each round each of them does the same work, one right after the other. So does a
+bare handler, which answers each call at once. Rounds are many and short, because the speed of a virtual machine changes
+from second to second.
 Two more tables show what gRPC alone costs in Python: servers that answer each call at once.
 """
 

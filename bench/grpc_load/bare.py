@@ -1,6 +1,8 @@
-"""Servers that answer each call at once, to see what gRPC itself costs in Python: `python -m bench.grpc_load.bare KIND PORT`.
+"""Servers that answer each call at once, to see what gRPC itself costs in Python:
+`python -m bench.grpc_load.bare KIND PORT`.
 
-Each prints a line when it listens. Several processes of grpcio can listen at the same port; the kernel then gives each connection to one of them.
+Each prints a line when it listens. Several processes of grpcio can listen at the same port; the kernel then gives each
+connection to one of them.
 """
 
 import asyncio

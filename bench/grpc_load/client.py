@@ -1,4 +1,5 @@
-"""Run the load generator, which is written in Go (main.go): a client in Python would take more time than any server here.
+"""Run the load generator, which is written in Go (main.go): a client in Python would take more time than any
+server here.
 
 It needs Debian's packages golang-go and golang-google-grpc-dev, and no network.
 """
@@ -46,7 +47,9 @@ def build(directory: Path) -> Path:
 def run(
     program: Path, addresses: Sequence[str], method: str, callers: Sequence[Sequence[bytes]], connections: int
 ) -> Calls:
-    """Each caller sends its requests one after the other, all callers at the same time. All have the same number of requests."""
+    """Each caller sends its requests one after the other, all callers at the same time.
+    All have the same number of requests.
+    """
     requests = b"".join(pack(">I", len(request)) + request for caller in callers for request in caller)
     options = ["-targets", ",".join(addresses), "-method", method]
     counts = ["-callers", str(len(callers)), "-connections", str(connections)]

@@ -1,7 +1,7 @@
 """The same work for both systems: what a caller sends, and whether an answer is right.
 
-Each caller has two accounts of its own, and moves 1 from the first to the second again and again. So the balances that etcd must compare
-are known beforehand, and no transaction fails because of another one.
+Each caller has two accounts of its own, and moves 1 from the first to the second again and again. So the balances that
+etcd must compare are known beforehand, and no transaction fails because of another one.
 """
 
 from collections.abc import Sequence
@@ -62,7 +62,8 @@ class Bank:
 class Etcd:
     """One Txn a transfer: if both balances are as they were, and the id is new, then put both balances and the id.
 
-    The few messages of etcd's API that this needs are written by the numbers of their fields (api/etcdserverpb/rpc.proto).
+    The few messages of etcd's API that this needs are written by the numbers of their fields
+    (api/etcdserverpb/rpc.proto).
     """
 
     transfer_method = "/etcdserverpb.KV/Txn"

@@ -1,8 +1,10 @@
-"""`python -m bench.long_history` sends ten million transfers to a cluster; with `--generated` it restores a hundred million that a script has made.
+"""`python -m bench.long_history` sends ten million transfers to a cluster; with `--generated` it restores a hundred
+million that a script has made.
 
-Then this cluster and a new one get the same work in turn, about a second at a time, so that a machine that changes its speed does so for both.
-Meanwhile the other one is suspended: otherwise the files that it still writes would slow down the one that is measured. Each kind of work adds whole
-history files, with their snapshots and the merges of the id index that are due.
+Then this cluster and a new one get the same work in turn, about a second at a time, so that a machine that changes its
+speed does so for both. Meanwhile the other one is suspended: otherwise the files that it still writes would slow down
+the one that is measured. Each kind of work adds whole history files, with their snapshots and the merges of the id
+index that are due.
 """
 
 import argparse

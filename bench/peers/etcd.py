@@ -1,6 +1,7 @@
 """etcd: three members as they come, which sync each entry to the disk.
 
-A transfer is one Txn. The client is the load generator in bench/grpc_load, which is written in Go, and talks to the leader.
+A transfer is one Txn. The client is the load generator in bench/grpc_load, which is written in Go,
+and talks to the leader.
 """
 
 import json

@@ -1,7 +1,7 @@
 """PostgreSQL: a primary, and two standbys of which one must have a transaction on its disk before it is acknowledged.
 
-All other settings are PostgreSQL's own. The clients are pgbench, which is written in C, and psycopg for batches and for the row
-that compares Python processes.
+All other settings are PostgreSQL's own. The clients are pgbench, which is written in C, and psycopg for batches and for
+the row that compares Python processes.
 """
 
 import os
@@ -38,7 +38,8 @@ SCHEMA: Final = Path(__file__).with_name("schema.sql")
 STANDBYS: Final = ("standby1", "standby2")
 CALLERS: Final = 64
 BATCH_CALLERS: Final = 4
-# Among few accounts, each batch locks all of them until it commits. A second caller inserts its transfers meanwhile; more callers only wait.
+# Among few accounts, each batch locks all of them until it commits. A second caller inserts its transfers meanwhile;
+# more callers only wait.
 CONTENDED_BATCH_CALLERS: Final = 2
 WARM_UP_S: Final = 1
 PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
@@ -47,7 +48,8 @@ PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
 ACCESS: Final = f"host all bench {HOST}/32 trust\nhost replication bench {HOST}/32 trust\n"
 ROLE: Final = "CREATE ROLE bench LOGIN REPLICATION IN ROLE pg_monitor;\nCREATE DATABASE bench OWNER bench;\n"
 
-# Ids are UUIDs. Those of one run begin with the same 64 bits, and rise with each call: so they are near each other in the index.
+# Ids are UUIDs. Those of one run begin with the same 64 bits, and rise with each call:
+# so they are near each other in the index.
 ID_HALF: Final = 1 << 60  # to_hex() gives 16 digits from here on
 TRANSFER: Final = rf"""
 \set number :number + 1
@@ -165,7 +167,9 @@ class Postgres:
     def _send(
         self, connections: Sequence[psycopg.Connection], function: str, accounts: int, goes_on: Callable[[int], bool]
     ) -> int:
-        """Send batches through all connections at the same time. Each asks with its own number of transfers whether to go on."""
+        """Send batches through all connections at the same time. Each asks with its own number of transfers whether to
+        go on.
+        """
 
         def send(connection: psycopg.Connection) -> int:
             sent, ids = 0, IdSource(os.urandom, time.time_ns)  # as the bank's client makes them
@@ -208,7 +212,9 @@ def rates_of_progress(lines: Iterable[str]) -> Iterator[float]:
 
 
 def latencies_of_log(log: str) -> list[float]:
-    """Milliseconds. A line of pgbench's log begins with the client, the number of the transaction, and its microseconds."""
+    """Milliseconds. A line of pgbench's log begins with the client, the number of the transaction,
+    and its microseconds.
+    """
     return [int(line.split()[2]) / 1e3 for line in log.splitlines()]
 
 

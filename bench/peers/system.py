@@ -23,7 +23,9 @@ class SystemFailed(Exception):
 
 @attrs.frozen
 class Measured:
-    """`value` is in the unit of its row: operations per second, or milliseconds. Processor time is that of one operation."""
+    """`value` is in the unit of its row: operations per second, or milliseconds.
+    Processor time is that of one operation.
+    """
 
     value: float
     client_us: float | None = None
@@ -32,7 +34,9 @@ class Measured:
 
 
 class System(Protocol):
-    """`works` has a function for each row of the table that the system takes part in, which gets the seconds that it may take."""
+    """`works` has a function for each row of the table that the system takes part in,
+    which gets the seconds that it may take.
+    """
 
     @property
     def description(self) -> str:

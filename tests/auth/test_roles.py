@@ -13,7 +13,8 @@ CALLS = sorted(set(Method) - BETWEEN_NODES)
 # r: reader, t: teller, o: operator, a: admin. A new call needs a line here and in the table.
 MAY = {
     "CREATE_ACCOUNT": "ta", "GET_BALANCE": "rtoa", "TRANSFER": "ta", "GET_TRANSFER_STATUS": "rtoa",
-    "SUBMIT_TRANSFERS": "ta", "GET_ACCOUNT": "rtoa", "LIST_ACCOUNTS": "rtoa", "LIST_TRANSFERS": "rtoa", "LIST_CHANGES": "rtoa", "GET_NODE_STATUS": "rtoa",
+    "SUBMIT_TRANSFERS": "ta", "GET_ACCOUNT": "rtoa", "LIST_ACCOUNTS": "rtoa", "LIST_TRANSFERS": "rtoa",
+    "LIST_CHANGES": "rtoa", "GET_NODE_STATUS": "rtoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
     "GET_MEMBERS": "rtoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa",
 }  # fmt: skip

@@ -1,4 +1,6 @@
-"""A file of payments in the forms in which people save it: the payments of the clean file, or a fault that names its place."""
+"""A file of payments in the forms in which people save it: the payments of the clean file,
+or a fault that names its place.
+"""
 
 import json
 from unicodedata import normalize

@@ -55,8 +55,7 @@ c          -                    -  -                         no          -
         (Format.TEXT, "ä,b\t12.50\t9223372036854775808\t2023-11-14T22:13:20.000Z\tyes\t1.9 ms\nc\t-\t-\t-\tno\t-\n"),
         (
             Format.JSON,
-            '{"things":[{"name":"ä,b","amount":"1250","index":"9223372036854775808","at":"2023-11-14T22:13:20.000000001Z",'
-            '"voter":true,"rtt_us":"1900","why":"so"},{"name":"c","voter":false}]}\n',
+            '{"things":[{"name":"ä,b","amount":"1250","index":"9223372036854775808","at":"2023-11-14T22:13:20.000000001Z","voter":true,"rtt_us":"1900","why":"so"},{"name":"c","voter":false}]}\n',
         ),
         (
             Format.JSONL,

@@ -1,4 +1,6 @@
-"""The comparison with other databases: what it reads and reports is right, and their transfers keep the same promises as ours."""
+"""The comparison with other databases: what it reads and reports is right, and their transfers keep the same promises
+as ours.
+"""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -70,9 +72,11 @@ def cells(table):
 @pytest.mark.parametrize(
     ("key", "peer", "ours", "theirs", "reached", "allowed_us", "in_use"),
     [
-        ("shared-client", "PostgreSQL", 4000.0, 2000.0, ["10,000", "4,000", "0.40 (0.40 .. 0.40)", "no"], ["100", "200"], "1.20"),
+        ("shared-client", "PostgreSQL", 4000.0, 2000.0, ["10,000", "4,000", "0.40 (0.40 .. 0.40)", "no"],
+         ["100", "200"], "1.20"),
         ("reads", "etcd", 5000.0, 2000.0, ["4,000", "5,000", "1.25 (1.25 .. 1.25)", "yes"], ["250", "500"], "1.50"),
-        ("one-caller", "PostgreSQL", 2.0, 1.0, ["1.00", "2.00", "0.50 (0.50 .. 0.50)", "no"], ["1,000", "2,000"], "0.15"),
+        ("one-caller", "PostgreSQL", 2.0, 1.0, ["1.00", "2.00", "0.50 (0.50 .. 0.50)", "no"], ["1,000", "2,000"],
+         "0.15"),
     ],
 )  # fmt: skip
 def test_goal_is_a_multiple_of_a_peer_and_limits_the_processor_time(

@@ -145,9 +145,8 @@ class FakeBank:
     stopped: set[str] = attrs.field(factory=set)  # node ids
     outside: dict[str, str] = attrs.field(factory=dict)  # why the others refuse a node, by its id
     changing: dict[str, str] = attrs.field(factory=dict)  # arriving or leaving, by node id
-    changes: deque[MembershipReport | Refusal] = attrs.field(
-        factory=deque
-    )  # what is said of a change of the members, in turn
+    # What is said of a change of the members, in turn.
+    changes: deque[MembershipReport | Refusal] = attrs.field(factory=deque)
     asked: list[ChangeMembers] = attrs.field(factory=list)  # for changes
     version: int = 1  # of the cluster
     clock_ns: int = FIRST_TIME_NS  # each command comes a second after the one before
@@ -251,9 +250,8 @@ class FakeServer:
         with self._lock:
             for connection in self._open:
                 with suppress(OSError):
-                    socket.socket.shutdown(
-                        connection, socket.SHUT_RDWR
-                    )  # SSLSocket's own takes the session from its thread
+                    # SSLSocket's own takes the session from its thread.
+                    socket.socket.shutdown(connection, socket.SHUT_RDWR)
 
     def wait_unused(self):
         """Until every client has ended its connection."""

@@ -1,4 +1,6 @@
-"""Run a function in a child of a fork, as gunicorn --preload, celery and multiprocessing do with what they loaded before."""
+"""Run a function in a child of a fork, as gunicorn --preload, celery and multiprocessing do with what they
+loaded before.
+"""
 
 import os
 import pickle

@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-# Presses Ctrl-C when the module named first is about to be imported, then starts the program as an installed script or as a module.
+# Presses Ctrl-C when the module named first is about to be imported, then starts the program as an installed script or
+# as a module.
 INTERRUPTED_IMPORT = """
 import os, runpy, signal, sys
 from importlib.metadata import entry_points

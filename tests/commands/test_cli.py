@@ -133,7 +133,8 @@ def test_serve_names_every_fault_on_a_line_of_its_own(tmp_path, capsys):
         8,
         "",
         'error: CONFIG_INVALID: --set log.level: "loud" is not known (one of debug, info, warning, error)\n'
-        "error: CONFIG_INVALID: --set node.id: n9 is not in cluster.bootstrap (one of n1, n2, n3; another one needs cluster.join)\n",
+        "error: CONFIG_INVALID: --set node.id: n9 is not in cluster.bootstrap (one of n1, n2, n3; "
+        "another one needs cluster.join)\n",
     )
 
 
@@ -152,7 +153,8 @@ def test_init_writes_a_file_that_check_accepts_and_overwrites_none(tmp_path, cap
     assert ran(capsys, "init", str(missing)) == (
         2,
         "",
-        f"error: FILE_UNUSABLE: {missing} cannot be written: No such file or directory (its folder does not exist: make it first)\n",
+        f"error: FILE_UNUSABLE: {missing} cannot be written: No such file or directory (its folder does not exist: "
+        "make it first)\n",
     )
 
 

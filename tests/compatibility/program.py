@@ -32,7 +32,9 @@ def extend(crc, data):
 
 @attrs.frozen
 class Program:
-    """The sources of a version. `prefix`: words in front of a command that have Python import them, and not this checkout's."""
+    """The sources of a version. `prefix`: words in front of a command that have Python import them,
+    and not this checkout's.
+    """
 
     sources: Path
 
@@ -60,8 +62,8 @@ def unpack(directory):
     archive = subprocess.run(command, capture_output=True)
     if archive.returncode:
         pytest.fail(
-            f"the released program is commit {COMMIT[:7]}, which is not in {ROOT}: these tests need a clone with its whole history "
-            f"(in a shallow one: git fetch --unshallow). git says: {os.fsdecode(archive.stderr).strip()}",
+            f"the released program is commit {COMMIT[:7]}, which is not in {ROOT}: these tests need a clone with its "
+            f"whole history (in a shallow one: git fetch --unshallow). git says: {os.fsdecode(archive.stderr).strip()}",
             pytrace=False,
         )
     ZipFile(BytesIO(archive.stdout)).extractall(directory)

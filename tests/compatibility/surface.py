@@ -2,8 +2,8 @@
 
     python -m tests.compatibility.surface        writes the list from this checkout
 
-Do that when a version is released, or to take something back on purpose: what the difference of the file removes is what
-breaks for users. test_surface.py compares the list with the program.
+Do that when a version is released, or to take something back on purpose: what the difference of the file removes is
+what breaks for users. test_surface.py compares the list with the program.
 
 Each line has a name and what it is. It has no types and no default values: they may change without breaking a caller.
 """
@@ -93,7 +93,8 @@ def parameters(callable_):
     except ValueError:
         return "(*args, **kwargs)"  # an exception's, written in C
     bare = [
-        parameter.replace(annotation=parameter.empty, default=parameter.default if parameter.default is parameter.empty else ...)
+        parameter.replace(annotation=parameter.empty,
+         default=parameter.default if parameter.default is parameter.empty else ...)
         for parameter in signature.parameters.values()
     ]  # fmt: skip
     text = str(signature.replace(parameters=bare, return_annotation=signature.empty))

@@ -3,8 +3,9 @@
     python -m tests.compatibility.write_data 1        with version 0.1.0, in data/version-1.*
     python -m tests.compatibility.write_data 3        begun with 0.1.0, upgraded, and continued with this checkout
 
-Three nodes of real processes hold it. The log of n1 goes back to the first entry. n2 has snapshots and the log behind them. n3 was
-down for most of the time, so it needs the snapshot of another node. Once a version is released, its set stays as it is.
+Three nodes of real processes hold it. The log of n1 goes back to the first entry. n2 has snapshots and the log behind
+them. n3 was down for most of the time, so it needs the snapshot of another node. Once a version is released,
+its set stays as it is.
 """
 
 import json
@@ -149,7 +150,9 @@ def reverse(bank, original):
 
 
 def move(bank, name, count, **texts):
-    """Transfers of every outcome, one by one and in batches, some of them sent twice, every other one with the texts."""
+    """Transfers of every outcome, one by one and in batches, some of them sent twice,
+    every other one with the texts.
+    """
     rows = [
         ("alice", "bob", 7),
         ("bob", "nobody", 1),
@@ -169,7 +172,9 @@ def move(bank, name, count, **texts):
 
 
 async def send_unknown_fields(address):
-    """A client that is newer than the node sends so much that the log gets further segments. The node logs it as it came."""
+    """A client that is newer than the node sends so much that the log gets further segments.
+    The node logs it as it came.
+    """
     host, _, port = address.partition(":")
     caller = Caller(await trio.open_tcp_stream(host, int(port)))
     await caller.stream.send_all(encode_hello(Hello(role=PeerRole.CLIENT, cluster=CLUSTER)))

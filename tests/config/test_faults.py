@@ -99,7 +99,8 @@ ONE_LINE_ADDED = [
     ),
     (
         "[listen]\naddress = '0.0.0.0:7401'\nallow_remote_plaintext = true",
-        "f.toml:10 listen.advertise: others cannot connect to 0.0.0.0:7401 (write the address where they reach this node)",
+        "f.toml:10 listen.advertise: others cannot connect to 0.0.0.0:7401 "
+        "(write the address where they reach this node)",
     ),
     (
         "[listen]\naddress = '127.0.0.1:7402'",
@@ -111,7 +112,8 @@ ONE_LINE_ADDED = [
         "(set up [tls]; or, to accept that, set listen.allow_remote_plaintext = true)",
     ),
     (
-        "[listen]\naddress = '10.0.0.4:7401'\nadvertise = '127.0.0.1:7401'\n[tls]\ncertificate = 'c'\nkey = 'k'\nca = 'a'\nmode = 'dial'",
+        "[listen]\naddress = '10.0.0.4:7401'\nadvertise = '127.0.0.1:7401'\n[tls]\ncertificate = 'c'\nkey = 'k'\n"
+        "ca = 'a'\nmode = 'dial'",
         "f.toml:10 listen.address: 10.0.0.4:7401 is not a loopback address, and tls.mode dial allows plain text "
         '(write "require"; or, while you change over, set listen.allow_remote_plaintext = true)',
     ),
@@ -222,7 +224,8 @@ ONE_LINE_CHANGED = [
     (
         ":7421",
         "",
-        'f.toml:6 cluster.bootstrap: "127.0.0.1" is not an address (host and port, as in "127.0.0.1:7401" or "[::1]:7401")',
+        'f.toml:6 cluster.bootstrap: "127.0.0.1" is not an address '
+        '(host and port, as in "127.0.0.1:7401" or "[::1]:7401")',
     ),
 ]
 
@@ -289,7 +292,8 @@ def test_faulty_value_causes_no_second_fault_about_its_combinations(tmp_path):
 
 def test_gateway_requires_endpoints_and_a_cluster_but_no_node(tmp_path):
     assert faults_of(tmp_path, "[gateway]\nlisten = '127.0.0.1:50051'\n", role=Role.GATEWAY) == [
-        'f.toml:1 gateway.endpoints: is missing (in [gateway]: endpoints = ["127.0.0.1:7401", "127.0.0.1:7411", "127.0.0.1:7421"])',
+        "f.toml:1 gateway.endpoints: is missing (in [gateway]: "
+        'endpoints = ["127.0.0.1:7401", "127.0.0.1:7411", "127.0.0.1:7421"])',
         'f.toml cluster.name: is missing (in [cluster]: name = "main")',
     ]
 

@@ -1,7 +1,8 @@
 """Run the transcripts in tests/golden. Each is a script, with the output that it had when it was reviewed.
 
-Lines that begin with `>` are commands. The indented lines after them are what they caused; equal ones are counted. `#` lines are comments.
-After an intended change run GOLDEN_REWRITE=1 pytest tests/core -k transcript, and review the difference.
+Lines that begin with `>` are commands. The indented lines after them are what they caused; equal ones are counted. `#`
+lines are comments. After an intended change run GOLDEN_REWRITE=1 pytest tests/core -k transcript,
+and review the difference.
 """
 
 import os

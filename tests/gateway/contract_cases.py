@@ -1,7 +1,7 @@
 """docs/guarantees.md as a table: calls, and what each must answer, whatever client makes them.
 
-A call is the name of its method and its request, as protobuf's JSON: 64-bit numbers are text. Ids begin with "~", which stands for a prefix
-that no other test uses.
+A call is the name of its method and its request, as protobuf's JSON: 64-bit numbers are text. Ids begin with "~", which
+stands for a prefix that no other test uses.
 """
 
 import base64
@@ -269,7 +269,8 @@ CASES = {
     ],
 }
 
-# Clients that never send such requests: they cut batches and check times themselves, and the one for Node.js knows no leases.
+# Clients that never send such requests: they cut batches and check times themselves, and the one for Node.js knows
+# no leases.
 NEVER_SENT_BY = {
     "K22 a time in seconds": ("TypeScript", "BankClient"),
     "K12 a lease read": ("TypeScript",),
@@ -277,7 +278,8 @@ NEVER_SENT_BY = {
     "K16 a request of more than 3.5 MiB": ("BankClient",),
 }
 
-# What the node does with the first requests, and what the caller sees. There is 100 on the account "a" and nothing on "b".
+# What the node does with the first requests, and what the caller sees. There is 100 on the account "a" and nothing
+# on "b".
 PAY = transfer("a", "b", 60, "t")
 FAULT_CASES = {
     "K11 no leader until the time is over": (
@@ -325,7 +327,8 @@ FUNDED = [(create("~a", 100, request_id={"id": "~r"}), CREATED), (create("~b"), 
 NOT_PAID = (status("~t"), NO_TRANSFER)
 CENTURY_S = 100 * 365 * 86_400
 
-# The same faults for a node's own gRPC port, where no fake node can stand behind the door. test_node_calls.py has the lost answer.
+# The same faults for a node's own gRPC port, where no fake node can stand behind the door.
+# test_node_calls.py has the lost answer.
 NODE_FAULT_CASES = {
     "K11 no leader until the time is over": [
         then("start_one_of_two"),
@@ -363,7 +366,8 @@ NODE_FAULT_CASES = {
     ],
 }
 
-# For both doors. The test also checks that an id keeps its outcome, and that the time of transfers increases with their index.
+# For both doors. The test also checks that an id keeps its outcome, and that the time of transfers increases with
+# their index.
 RESTART_CASES = {
     "K10 ids are remembered in history files, after a restart, a century later": [
         then("start"),

@@ -1,4 +1,6 @@
-"""docs/guarantees.md, in full, through all doors of the bank: the gateway with two gRPC libraries, gRPC in a node, and the nodes' own protocol."""
+"""docs/guarantees.md, in full, through all doors of the bank: the gateway with two gRPC libraries, gRPC in a node,
+and the nodes' own protocol.
+"""
 
 import re
 from contextlib import ExitStack
@@ -155,7 +157,9 @@ def test_every_decision_is_in_the_table():
 
 
 def in_turns(steps, callers):
-    """Each step with its door and client. An event happens once. Every caller makes a call, or takes all steps of a list."""
+    """Each step with its door and client. An event happens once. Every caller makes a call,
+    or takes all steps of a list.
+    """
     for step in steps:
         for caller in callers[:1] if isinstance(step, Then) else callers:
             for one in step if isinstance(step, list) else [step]:

@@ -63,9 +63,8 @@ def test_an_opening_without_an_answer_in_time_names_the_callers_own_ids(  # K11,
     [(NO_LEADER, grpc.StatusCode.UNAVAILABLE), (OVERLOADED, grpc.StatusCode.RESOURCE_EXHAUSTED)],
     ids=["no leader", "overloaded"],
 )
-def test_a_transfer_refused_until_the_deadline_was_not_done_and_may_be_sent_again(
-    node, bank, refusal, code
-):  # K11, K13
+# K11, K13.
+def test_a_transfer_refused_until_the_deadline_was_not_done_and_may_be_sent_again(node, bank, refusal, code):
     node.script(Refuse(refusal))  # its delay is longer than the call may take, so no other try is under way at the end
     error = refused(lambda: bank.transfer("a", "b", 60, "t1", timeout_s=NO_DEADLINE))
     assert (error.code, error.reason, error.retry_delay_ms) == (code, refusal.reason, refusal.retry_after_ms)

@@ -62,9 +62,8 @@ def test_a_terminated_gateway_takes_no_new_calls_finishes_what_is_under_way_and_
         call = start_transfer(channel, arrivals)
         begin_to_drain(gateway, channel)
         wait_until_closed(gateway.address)
-        own = [
-            ("grpc.use_local_subchannel_pool", 1)
-        ]  # otherwise it shares the connection of `channel`, which may not have heard of the end yet
+        # Otherwise it shares the connection of `channel`, which may not have heard of the end yet.
+        own = [("grpc.use_local_subchannel_pool", 1)]
         with grpc.insecure_channel(gateway.address, own) as late, pytest.raises(grpc.RpcError) as caught:
             Bank(late).transfer("a", "b", 1, "t2")
         # CANCELLED: the kernel had taken the connection in before the port was closed, and gRPC ends it by itself.

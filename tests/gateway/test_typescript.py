@@ -69,7 +69,8 @@ const { BankClient } = require('bank-cluster');
 })();
 """
 
-# For each host and file of CAs, prints whether a server with the certificate n1.pem is reached there. It has no service.
+# For each host and file of CAs, prints whether a server with the certificate n1.pem is reached there.
+# It has no service.
 CONNECT = """
 const { readFileSync } = require('fs');
 const { Server, ServerCredentials } = require('@grpc/grpc-js');

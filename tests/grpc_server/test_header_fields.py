@@ -8,7 +8,9 @@ from bankd.grpc_server.header_fields import NAME, NOT_IN_VALUE, FieldDecoder
 
 
 def test_fields_are_decoded_as_they_were_sent_while_the_table_changes():
-    """Clients in Go add each new grpc-timeout to the table, so that the index of older fields needs two bytes, until they are dropped."""
+    """Clients in Go add each new grpc-timeout to the table, so that the index of older fields needs two bytes,
+    until they are dropped.
+    """
     encoder, decoder, draw, blocks = Encoder(), FieldDecoder(), random.Random(1), []
     for _ in range(1000):
         fields = [(b":method", b"POST"), (b":path", b"/a"), (b"te", b"trailers"), (b"t", b"%du" % draw.randrange(150))]

@@ -1,4 +1,6 @@
-"""Pages over HTTP: what a browser or a scraper gets, and that none of them takes the process's time or its connections."""
+"""Pages over HTTP: what a browser or a scraper gets, and that none of them takes the process's time or
+its connections.
+"""
 
 from contextlib import asynccontextmanager, suppress
 

@@ -1,7 +1,8 @@
 """`python -m tests.in_process SEED [COUNT]`: run drawn worlds, print what broke, and the rate.
 
-Each run begins with the command that repeats it. With `--members` the members of each cluster change all the time. `--history FILE` keeps
-what the clients of one run were told, for `bankd check-history`. A seed that hangs ends the process and shows where it hung.
+Each run begins with the command that repeats it. With `--members` the members of each cluster change all the time.
+`--history FILE` keeps what the clients of one run were told, for `bankd check-history`. A seed that hangs ends the
+process and shows where it hung.
 """
 
 import argparse

@@ -45,9 +45,8 @@ async def test_leader_that_stops_for_long_is_replaced_and_answers_nothing_stale_
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-async def test_leader_that_is_killed_is_replaced_within_half_an_election_timeout(
-    cluster, faults, client, restarts
-):  # P01, V1
+# P01, V1.
+async def test_leader_that_is_killed_is_replaced_within_half_an_election_timeout(cluster, faults, client, restarts):
     await open_two(client)
     leader, began_s = await cluster.wait_leader(), trio.current_time()
     await faults.kill(leader)
@@ -125,9 +124,8 @@ async def test_wall_clocks_that_jump_change_neither_order_nor_leader(cluster, cl
 
 
 @pytest.mark.world(clock_rates={NodeId("n1"): 2.0, NodeId("n2"): 0.5})
-async def test_clocks_of_different_rates_cost_neither_leadership_nor_truth(
-    cluster, faults, client, another_client
-):  # P04
+# P04.
+async def test_clocks_of_different_rates_cost_neither_leadership_nor_truth(cluster, faults, client, another_client):
     await open_two(client)
     for node_id in cluster.node_ids:  # each leads for a while, as far as it can
         await cluster.node(await cluster.wait_leader()).transfer_leadership(ELECTION_TIMEOUT_S)

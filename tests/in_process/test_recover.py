@@ -12,7 +12,9 @@ from tests.in_process.test_members import works
 
 
 async def recover(cluster, host, file, *, was_started):
-    """Run the command on the machine of a node, in the place of its service; return its report, if it came to its end."""
+    """Run the command on the machine of a node, in the place of its service; return its report,
+    if it came to its end.
+    """
     done = []
     client = cluster.make_client(*(node for node in cluster.node_ids if node != host.name)).bank
     host.config = file if was_started else as_joining(file)

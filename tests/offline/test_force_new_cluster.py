@@ -1,4 +1,6 @@
-"""`bankd force-new-cluster`: one survivor's data in a new cluster; an interruption leaves the old directory or the new one."""
+"""`bankd force-new-cluster`: one survivor's data in a new cluster; an interruption leaves the old directory or the
+new one.
+"""
 
 from itertools import count, islice
 from pathlib import Path
@@ -215,7 +217,9 @@ class Case:
         lock.close()
 
     def is_new(self, disk):
-        """Open the directory as a node does: it must be the old one, as it was, or the new one, with the old one next to it."""
+        """Open the directory as a node does: it must be the old one, as it was, or the new one,
+        with the old one next to it.
+        """
         data_dir = open_data_dir(DIRECTORY, disk, cluster_id=CLUSTER_ID, directory_id=5, options=tiny())
         is_new = data_dir.identity != self.survivor.identity
         former = DIRECTORY / f"former-{CLUSTER_ID:016x}"

@@ -82,7 +82,8 @@ def test_segment_under_any_name_is_shown_by_its_header(bank, say):
 def test_json_rows_are_a_promise(bank, say):
     rows = say.rows(bank)
     assert rows[0] == {
-        "file": NAMES[0], "segment": "1", "offset": "0", "batch": None, "type": "header", "index": None, "term": None, "bytes": 512,
+        "file": NAMES[0], "segment": "1", "offset": "0", "batch": None, "type": "header", "index": None, "term": None,
+        "bytes": 512,
         "holds": {
             "node_id": "n1", "cluster_id": "7f3a9c2055d1e804", "incarnation": "0000000000abcdef",
             "first_index": "1", "first_batch": "1", "capacity": "2048",
@@ -100,8 +101,10 @@ def test_json_rows_are_a_promise(bank, say):
         "cluster_version": 1,
     }
     assert rows[4] == {
-        "file": NAMES[0], "segment": "1", "offset": "1024", "batch": "2", "type": "commands", "index": "3", "term": "1", "bytes": 38,
-        "holds": {"time": "2026-02-02T02:40:03.000000000Z", "cluster_version": 1, "commands": 2, "accounts": 2, "transfers": 0, "unreadable": 0},
+        "file": NAMES[0], "segment": "1", "offset": "1024", "batch": "2", "type": "commands", "index": "3", "term": "1",
+        "bytes": 38,
+        "holds": {"time": "2026-02-02T02:40:03.000000000Z", "cluster_version": 1, "commands": 2, "accounts": 2,
+         "transfers": 0, "unreadable": 0},
     }  # fmt: skip
 
 
@@ -169,8 +172,8 @@ def test_entries_that_this_program_cannot_read_say_so(tmp_path, say):
     path = make(tmp_path / "n1", [[(vote(1), [configuration(1), newer, garbled, odd, commands(5, 1)])]])
     _, out, _ = say("wal", path, "--from", "2")
     assert [line[58:] for line in out.splitlines()[1:]] == [
-        f"the log has an entry of cluster version 99, and this program reads versions up to {CLUSTER_VERSION_NEWEST}: start this node "
-        "with a newer bankd",
+        f"the log has an entry of cluster version 99, and this program reads versions up to {CLUSTER_VERSION_NEWEST}: "
+        "start this node with a newer bankd",
         "1 account, 1 transfer, 1 unreadable",
         "a configuration without voters, or a member without an id",
         "no commands",
@@ -227,7 +230,8 @@ def test_what_is_no_log_is_refused_in_one_line(bank, say):
     (bank / "notes.txt").write_text("hello")
     (bank / "big").write_bytes(bytes(5000))
     for words, reason, sentence in (
-        (("wal", bank / "empty"), "FILE_UNUSABLE", "holds no log: there is no file that ends in .wal (name a data directory, its wal/, or a segment)"),
+        (("wal", bank / "empty"), "FILE_UNUSABLE",
+         "holds no log: there is no file that ends in .wal (name a data directory, its wal/, or a segment)"),
         (("wal", bank / "notes.txt"), "FILE_UNUSABLE", "is not a segment of a log: it does not begin with BANKWAL"),
         (("wal", bank / "none"), "FILE_UNUSABLE", "cannot be read: No such file or directory (check the path)"),
         (("meta", bank / "none"), "FILE_UNUSABLE", "cannot be read: No such file or directory (check the path)"),

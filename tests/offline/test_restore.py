@@ -1,4 +1,6 @@
-"""`bankd restore`: a new cluster with the old one's state, the same on every node; after an interruption no node starts with a part of it."""
+"""`bankd restore`: a new cluster with the old one's state, the same on every node; after an interruption no node starts
+with a part of it.
+"""
 
 import json
 import shutil
@@ -248,7 +250,8 @@ def test_wrong_arguments_are_refused_in_one_line(tmp_path, backup, capsys):
     damaged = Path(shutil.copy(backup, tmp_path / "damaged.snap"))
     flip(damaged, 2400)
     for words, code, line in (
-        ([str(tmp_path / "none"), file], 2, f"FILE_UNUSABLE: {tmp_path / 'none'} cannot be read: No such file or directory (check the path)"),
+        ([str(tmp_path / "none"), file], 2,
+         f"FILE_UNUSABLE: {tmp_path / 'none'} cannot be read: No such file or directory (check the path)"),
         ([str(tmp_path), file], 2, f"FILE_UNUSABLE: {tmp_path} is not a file (check the path)"),
         ([str(damaged), file], 8, f"SNAPSHOT_DAMAGED: {damaged} at byte 264: expected chunk 3 with checksum "),
         ([str(backup), str(tmp_path / "no.toml")], 8, f"CONFIG_INVALID: {tmp_path / 'no.toml'}: cannot be read"),
@@ -362,6 +365,7 @@ def test_json_is_a_promise(tmp_path, backup, capsys):
     assert len(shown.pop("restored_from")) == 32
     assert shown == {
         "file": str(backup), "data_dir": str(tmp_path / "data" / "n2"), "cluster": "main", "node_id": "n2",
-        "members": MEMBERS, "backup_cluster_id": "7f3a9c2055d1e804", "index": "6", "term": "3", "log_begins_after": "1000000000000",
+        "members": MEMBERS, "backup_cluster_id": "7f3a9c2055d1e804", "index": "6", "term": "3",
+        "log_begins_after": "1000000000000",
         "digest": ledger_after(final_entries(long_history()), 6).digest.hex(), "accounts": "2", "transfers": "3",
     }  # fmt: skip

@@ -1,4 +1,6 @@
-"""`bankd verify` and `bankd inspect snapshot` with snapshots: their content, how they agree with the log, and what a start would do."""
+"""`bankd verify` and `bankd inspect snapshot` with snapshots: their content, how they agree with the log,
+and what a start would do.
+"""
 
 import io
 import json
@@ -195,7 +197,8 @@ ELSEWHERE = encode_configuration(Configuration(frozenset(map(NodeId, ("n1", "n2"
 DIVERGED = [
     ("another digest", digest_everywhere, "expected digest 27ab1c48"),
     ("money moved", money_moved, "expected balances that follow from the opening balances and all transfers"),
-    ("another time", opened_earlier, "expected the same rows as after replaying the log: AccountRows that differ from AccountRows in the file"),
+    ("another time", opened_earlier,
+     "expected the same rows as after replaying the log: AccountRows that differ from AccountRows in the file"),
     (
         "other members",
         changed_header(configuration=OTHERS),
@@ -204,10 +207,14 @@ DIVERGED = [
     ("members that have moved", changed_header(configuration=ELSEWHERE), None),
     ("a digest in the header alone", changed_header(digest=bytes(16)), "expected rows of index, time and digest 6, "),
     ("a time in the header alone", changed_header(time_ns=1), "expected rows of index, time and digest 6, 1, "),
-    ("a log of another size", changed_header(commands_bytes=1), "expected 126 bytes of commands in the log up to there, not 1"),
-    ("no configuration", changed_header(configuration=b""), "expected a configuration, not a configuration without voters"),
-    ("rows missing", lambda header, blocks: (header, blocks[:-1]), "expected the rows of a ledger, not rows that are missing"),
-    ("another cluster", changed_header(cluster_id=9), "expected a snapshot of cluster 7f3a9c2055d1e804, not of 0000000000000009"),
+    ("a log of another size", changed_header(commands_bytes=1),
+     "expected 126 bytes of commands in the log up to there, not 1"),
+    ("no configuration", changed_header(configuration=b""),
+     "expected a configuration, not a configuration without voters"),
+    ("rows missing", lambda header, blocks: (header, blocks[:-1]),
+     "expected the rows of a ledger, not rows that are missing"),
+    ("another cluster", changed_header(cluster_id=9),
+     "expected a snapshot of cluster 7f3a9c2055d1e804, not of 0000000000000009"),
 ]  # fmt: skip
 
 
@@ -316,7 +323,8 @@ def test_what_holds_no_snapshot_is_refused_in_one_line(tmp_path, capsys):
     for words, sentence in (
         (
             path,
-            "holds no snapshot: there is no file that ends in .snap or .state (name a data directory, its snap/, or a snapshot)",
+            "holds no snapshot: there is no file that ends in .snap or .state "
+            "(name a data directory, its snap/, or a snapshot)",
         ),
         (tmp_path / "notes.txt", "is not a snapshot: it does not begin with BANKSNP"),
         (tmp_path / "none", "cannot be read: No such file or directory (check the path)"),

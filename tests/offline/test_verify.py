@@ -107,7 +107,9 @@ def test_files_that_nothing_is_known_of_are_named_and_counted(bank):
 
 
 def two_segments(tmp_path):
-    """The smallest complete directory: one segment up to its seal, one that is open, and what a run leaves next to them."""
+    """The smallest complete directory: one segment up to its seal, one that is open,
+    and what a run leaves next to them.
+    """
     options = WalOptions(segment_bytes=1536, short_segment_bytes=1536, new_nonce=tiny().new_nonce)
     history = [
         [(vote(1, "n1"), [configuration(1), commands(2, 1, opening("alice", 10_000), opening("bob", 0))])],
@@ -213,7 +215,8 @@ WRONGS = [
         lambda wal: (wal / NAMES[2]).unlink(),
         [f"wal/{NAMES[1]}: expected a segment after this one, which is sealed"],
     ),
-    ("all segments are missing", lambda wal: shutil.rmtree(wal), ["wal/: expected at least one segment: a log was begun here"]),
+    ("all segments are missing", lambda wal: shutil.rmtree(wal),
+     ["wal/: expected at least one segment: a log was begun here"]),
     (
         "a segment under the name of a next one",
         lambda wal: shutil.copy(wal / NAMES[2], wal / "0000000004-00000000000000000007.wal"),
@@ -333,7 +336,8 @@ def test_copy_shows_that_the_log_has_lost_a_vote(bank):
         shutil.copy(file, bank / "wal")
     report = verify(bank)
     assert [str(damage) for damage in report.damages] == [
-        "wal/STATE: expected a log with term 3 and a vote for n3, as STATE has it, not one with term 2 and a vote for n2"
+        "wal/STATE: expected a log with term 3 and a vote for n3, as STATE has it, "
+        "not one with term 2 and a vote for n2"
     ]
     assert report.start.sentence.startswith("with an empty log, as a refilling node")
 
@@ -433,7 +437,8 @@ def test_json_has_every_fact_as_a_promise(bank, capsys):
         "start": {
             "outcome": "refilling",
             "snapshot_index": None,
-            "message": "with an empty log, as a refilling node: it does not vote until a leader has sent it all data again",
+            "message":
+                "with an empty log, as a refilling node: it does not vote until a leader has sent it all data again",
         },
         "notes": [],
     }  # fmt: skip

@@ -16,9 +16,8 @@ def main():
         probe.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     config = Path("gateway.toml")
-    config.write_text(
-        f'[cluster]\nname = "main"\n[gateway]\nlisten = "{address}"\nendpoints = ["127.0.0.1:1"]\n'
-    )  # no node is there
+    # No node is there.
+    config.write_text(f'[cluster]\nname = "main"\n[gateway]\nlisten = "{address}"\nendpoints = ["127.0.0.1:1"]\n')
     gateway = subprocess.Popen([Path(sys.executable).with_name("bankd"), "gateway", config])
     try:
         with grpc.insecure_channel(address) as channel:

@@ -1,4 +1,6 @@
-"""Programs that only use the client, and `bankctl`, need neither grpcio nor numpy: they take long to load, and are not there for every platform."""
+"""Programs that only use the client, and `bankctl`, need neither grpcio nor numpy: they take long to load, and are not
+there for every platform.
+"""
 
 import subprocess
 import sys

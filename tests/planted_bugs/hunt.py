@@ -1,4 +1,6 @@
-"""Search for bugs, each in a process of its own, and keep the table in README.md: which judge found each bug, at which seed."""
+"""Search for bugs, each in a process of its own, and keep the table in README.md: which judge found each bug,
+at which seed.
+"""
 
 import json
 import os
@@ -52,7 +54,8 @@ def searched(bug, count, seed):
 
 
 def hunt_all(count):
-    """Search for all bugs and renew the table. Returns how many were not found, or are also found in the shipped program.
+    """Search for all bugs and renew the table. Returns how many were not found, or are also found in the
+    shipped program.
 
     A bug that is still found at its seed keeps it.
     """

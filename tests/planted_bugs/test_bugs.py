@@ -11,7 +11,8 @@ from tests.planted_bugs.seeds import search
 
 SEARCHED = 50  # seeds
 TABLE = read_table()
-# Almost every change of the node or the client changes the seeds of whole programs: `make planted` searches for these bugs.
+# Almost every change of the node or the client changes the seeds of whole programs: `make planted` searches for
+# these bugs.
 LASTING = [name for name, (_, level, _) in TABLE.items() if level != 2]
 SEEDS = sorted({(level, finding.seed) for _, level, finding in TABLE.values()}, key=str)
 VICTIM = "sum-off-by-one: sums are wrong\n@@ planted_victim.py\n-    return a + b\n+    return a + b + 1\n"

@@ -1,7 +1,8 @@
 """docs/deploy.md is typed as it stands, on three machines with disks of their own.
 
-Stand-ins: `ssh`, as for the other pages. `systemctl` starts what the unit says, as its user and in its folder; test_systemd.py has the real one.
-`apt-get` installs nothing, because each machine has the packages of this one. uv installs the package in the place of venv and pip, which take minutes.
+Stand-ins: `ssh`, as for the other pages. `systemctl` starts what the unit says, as its user and in its folder;
+test_systemd.py has the real one. `apt-get` installs nothing, because each machine has the packages of this one. uv
+installs the package in the place of venv and pip, which take minutes.
 """
 
 import json

@@ -1,4 +1,6 @@
-"""Many times the calls that a cluster can serve: they are refused, while it leads, serves others, and keeps its memory bounded."""
+"""Many times the calls that a cluster can serve: they are refused, while it leads, serves others,
+and keeps its memory bounded.
+"""
 
 import time
 from itertools import cycle
@@ -38,9 +40,8 @@ def resident_bytes_peak(pid):
         pytest.param("follower", False, FLOOD_S, marks=pytest.mark.long),
     ],
 )
-def test_flood_is_refused_and_neither_raft_nor_other_callers_suffer(
-    tmp_path, seconds, through, encrypted
-):  # X05, N09, B1
+# X05, N09, B1.
+def test_flood_is_refused_and_neither_raft_nor_other_callers_suffer(tmp_path, seconds, through, encrypted):
     settings = {**SETTINGS, "raft": RAFT, "limits": f"max_in_flight = {IN_FLIGHT_MAX}"}
     with LocalCluster(tmp_path, settings=settings, grpc=through == "gRPC") as cluster:
         credentials = encrypt(cluster) if encrypted else None

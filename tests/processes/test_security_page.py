@@ -1,4 +1,6 @@
-"""docs/security.md is typed as it stands, on three machines: a new cluster, and one with data of the released version that serves meanwhile."""
+"""docs/security.md is typed as it stands, on three machines: a new cluster, and one with data of the released version
+that serves meanwhile.
+"""
 
 import json
 import re

@@ -1,4 +1,6 @@
-"""systemd itself runs what `bankd unit` prints: as the first process of a container that has a copy of this machine's disk."""
+"""systemd itself runs what `bankd unit` prints: as the first process of a container that has a copy of this
+machine's disk.
+"""
 
 import os
 import re
@@ -49,7 +51,8 @@ def shell(tmp_path):
         (disk / "etc/machine-id").write_text("")
         options = ("--quiet", "--register=no", "--keep-unit", "--private-network", "--console=pipe")
         container = subprocess.Popen(
-            [nspawn, *options, f"--machine=bank{os.getpid()}", "--directory", disk, "--boot", "systemd.unit=multi-user.target"],
+            [nspawn, *options, f"--machine=bank{os.getpid()}", "--directory", disk, "--boot",
+             "systemd.unit=multi-user.target"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )  # fmt: skip
         undo.callback(container.wait)

@@ -155,7 +155,8 @@ REFUSED = [
     ),
     (
         ["node", "n1", "--dir", "other"],
-        "FILE_UNUSABLE: other/ca.pem cannot be read: No such file or directory (make the CA first: bankd cert ca CLUSTER)",
+        "FILE_UNUSABLE: other/ca.pem cannot be read: No such file or directory (make the CA first: "
+        "bankd cert ca CLUSTER)",
     ),
 ]
 

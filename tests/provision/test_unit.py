@@ -11,9 +11,8 @@ from bankd.config.settings import ClusterSection, GatewaySection, LimitsSection,
 from bankd.provision.unit import unit
 from tests.requirements import needs
 
-EXPOSURE_MAX = (
-    15  # systemd's figure times 10; up to 19 it says "OK", which is its best word for a service with a network
-)
+# systemd's figure times 10; up to 19 it says "OK", which is its best word for a service with a network.
+EXPOSURE_MAX = 15
 
 
 def settings(text):

@@ -1,7 +1,7 @@
 """Saved plans that once showed a bug. None of them may break an invariant now.
 
-A file is what `bankd sim --seed N --shrink --transcript FILE` wrote, with a comment that says what was wrong. Its name says what must
-hold.
+A file is what `bankd sim --seed N --shrink --transcript FILE` wrote, with a comment that says what was wrong.
+Its name says what must hold.
 """
 
 from pathlib import Path

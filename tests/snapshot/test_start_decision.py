@@ -1,4 +1,6 @@
-"""What a start does with what it found. tests/offline/test_start_forecast.py compares the same decisions with real starts."""
+"""What a start does with what it found. tests/offline/test_start_forecast.py compares the same decisions with
+real starts.
+"""
 
 import attrs
 import pytest

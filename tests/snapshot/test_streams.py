@@ -1,4 +1,6 @@
-"""A snapshot with history files goes as one stream to followers and into backups. Who has some of the files gets only the others."""
+"""A snapshot with history files goes as one stream to followers and into backups. Who has some of the files gets only
+the others.
+"""
 
 from contextlib import suppress
 from itertools import pairwise
@@ -362,7 +364,8 @@ def test_new_cluster_of_a_survivor_keeps_its_history_files(tmp_path, bank):
 
 def config_of(directory):
     (directory / "n1.toml").write_text(
-        f'[node]\nid = "n1"\ndata_dir = "{directory}/new"\n[cluster]\nname = "main"\nbootstrap = ["n1=127.0.0.1:7401"]\n'
+        f'[node]\nid = "n1"\ndata_dir = "{directory}/new"\n[cluster]\nname = "main"\n'
+        'bootstrap = ["n1=127.0.0.1:7401"]\n'
         '[listen]\naddress = "127.0.0.1:7401"\n'
     )
     return load_config(str(directory / "n1.toml"), environ={}).config

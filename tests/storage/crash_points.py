@@ -1,15 +1,15 @@
 """Cut power between every two operations on a disk, and check what a restarted node finds.
 
-A *scenario* plays on a `Stage`: it does real calls of storage, each as a step, and every step says what a node
-must remember once it is done. The stage takes a *cut* before every operation: the disk as it was, and what a node may
-remember that starts from there: what it did before the step in progress, or what it did after it; nothing else. Every write
-is done in two pieces, so that there are cuts in the middle of writes.
+A *scenario* plays on a `Stage`: it does real calls of storage, each as a step, and every step says what a node must
+remember once it is done. The stage takes a *cut* before every operation: the disk as it was, and what a node may
+remember that starts from there: what it did before the step in progress, or what it did after it; nothing else. Every
+write is done in two pieces, so that there are cuts in the middle of writes.
 
 Of a cut, `crashes` makes disks: as the process left it, if that alone ended; and what power losses keep of what
 was not synced: every subset, each also with one sector torn, if these are few; otherwise the extremes and a sample.
 
-The *search* starts a node on each of those disks, by the program's own code. What it remembers must be allowed, and it must
-be able to continue: it appends, makes another snapshot, and loses all that is not durable; what it remembered at
+The *search* starts a node on each of those disks, by the program's own code. What it remembers must be allowed, and it
+must be able to continue: it appends, makes another snapshot, and loses all that is not durable; what it remembered at
 its start and did since must be there. A search of depth 2 cuts that as well: start, repair, and further writes.
 """
 
@@ -92,7 +92,9 @@ class Node:
 
 
 def start(disk, options):
-    """Start a node, and have it read everything that it has. The log continues from the newest snapshot as in a program."""
+    """Start a node, and have it read everything that it has. The log continues from the newest snapshot as in
+    a program.
+    """
     data_dir = open_data_dir(DATA_DIR, disk, options=options)
     store = SnapshotStore.open(disk, data_dir.snapshot_dir, IDENTITY.cluster_id)
     headers = [verified(store, snapshot) for snapshot in store.snapshots]

@@ -1,4 +1,6 @@
-"""Interrupt work on a simulated disk at each of its operations, with all that a power loss or a failure may leave there."""
+"""Interrupt work on a simulated disk at each of its operations, with all that a power loss or a failure may
+leave there.
+"""
 
 from collections.abc import Callable, Iterator
 from itertools import count
@@ -13,8 +15,9 @@ DRAWN: Final = 8
 
 
 def every_power_loss(stopped: Callable[[int], SimDisk]) -> Iterator[SimDisk]:
-    """Give what is left of a disk whose process has stopped: all subsets of what was not synced where these are few; and
-    drawn losses, which tear sectors. `stopped(seed)` makes a new disk."""
+    """Give what is left of a disk whose process has stopped: all subsets of what was not synced where these are few;
+    and drawn losses, which tear sectors. `stopped(seed)` makes a new disk.
+    """
     questions = count()
     stopped(0).lose_power(lambda: next(questions) >= 0)
     asked = next(questions)
@@ -32,7 +35,9 @@ def every_power_loss(stopped: Callable[[int], SimDisk]) -> Iterator[SimDisk]:
 def every_interruption(
     begin: Callable[[int], SimDisk], act: Callable[[SimDisk], object]
 ) -> Iterator[Callable[[int], SimDisk]]:
-    """Give for each operation of `act` how to make a disk, from a seed, whose process stopped there. The last one was not interrupted."""
+    """Give for each operation of `act` how to make a disk, from a seed, whose process stopped there.
+    The last one was not interrupted.
+    """
     operation, reached = 0, True
     while reached:
         operation += 1
@@ -55,7 +60,9 @@ def every_interruption(
 def every_failure(
     begin: Callable[[int], SimDisk], act: Callable[[SimDisk], object], error: DiskFailed
 ) -> Iterator[SimDisk]:
-    """Give for each operation of `act` a disk on which it failed, and the process ended. On the last one nothing failed."""
+    """Give for each operation of `act` a disk on which it failed, and the process ended.
+    On the last one nothing failed.
+    """
     operation, failed = 0, True
     while failed:
         operation += 1

@@ -1,11 +1,12 @@
 """Local health awareness: a member that is itself slow does not suspect others (Lifeguard, 3.1).
 
-**Awareness** is a score. At 0 the node is healthy; its own probe periods and timeouts last (score + 1) times as long. An answered probe
-lowers the score. A probe that fails without a single nack raises it, and so does having to refute a suspicion.
+**Awareness** is a score. At 0 the node is healthy; its own probe periods and timeouts last (score + 1) times as long.
+An answered probe lowers the score. A probe that fails without a single nack raises it,
+and so does having to refute a suspicion.
 
-**The awake clock** is our addition. It leaves out the time in which this node stood still (stopped, swapped out, or busy). The driver
-promises to call at the start of each period. If it calls much later, deadlines have passed while answers were waiting to be read. The
-clock then grants one probe timeout to read them.
+**The awake clock** is our addition. It leaves out the time in which this node stood still (stopped, swapped out, or
+busy). The driver promises to call at the start of each period. If it calls much later, deadlines have passed while
+answers were waiting to be read. The clock then grants one probe timeout to read them.
 """
 
 from typing import Final
@@ -28,7 +29,9 @@ class Awareness:
 
 
 class AwakeClock:
-    """The driver's clock without the time in which this node stood still. It advances even if the driver is always late."""
+    """The driver's clock without the time in which this node stood still. It advances even if the driver is
+    always late.
+    """
 
     __slots__ = ("_grace_given_ns", "_grace_ns", "_late_ns_max", "lost_ns")
 

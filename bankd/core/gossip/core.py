@@ -1,7 +1,7 @@
 """The mesh of one node: messages and time go in, messages and events come out.
 
-Membership by SWIM with the refinements of Lifeguard (docs/gossip.md). `Mesh` owns the shared state, and passes each message and each tick
-to its parts:
+Membership by SWIM with the refinements of Lifeguard (docs/gossip.md). `Mesh` owns the shared state, and passes each
+message and each tick to its parts:
 
     local_member   what this node says about itself: joining, refuting              (SWIM 4.2)
     merge          merges the claims of others into the table (`member_table`)
@@ -13,9 +13,9 @@ to its parts:
     push_pull      exchanges whole tables, for what the broadcasts did not reach
     discovery      seeds, dead members, and the other half of a split
 
-The driver calls `tick` when `due_ns` has come, `step` with each message, and `ready` after either. All calls come from one thread.
-Nothing here blocks, reads a clock or does I/O. The same calls and the same random numbers give the same run. Messages may be lost, repeated,
-late and out of order, and no message raises an exception.
+The driver calls `tick` when `due_ns` has come, `step` with each message, and `ready` after either. All calls come from
+one thread. Nothing here blocks, reads a clock or does I/O. The same calls and the same random numbers give the same
+run. Messages may be lost, repeated, late and out of order, and no message raises an exception.
 
 The mesh says which nodes answer, and where. It changes no voter and decides no quorum.
 """
@@ -116,7 +116,9 @@ class Mesh:
         return self._due_ns + self._clock.lost_ns
 
     def update(self, **changes: Any) -> None:
-        """Change what this node says about itself. `changes`: fields of `Claim`, such as its role, address and applied index."""
+        """Change what this node says about itself. `changes`: fields of `Claim`, such as its role,
+        address and applied index.
+        """
         before = self._state.local.claim
         claim = attrs.evolve(before, **changes)
         if claim != before:
@@ -208,7 +210,8 @@ class Mesh:
     def _handle_own_name(self, claim: Claim, body: Body) -> None:
         """Handle a message whose sender has this node's name.
 
-        It is this node's own if a seed's address leads back here. Otherwise another node uses the name, and the ack says so.
+        It is this node's own if a seed's address leads back here. Otherwise another node uses the name,
+        and the ack says so.
         """
         if claim.directory_id == self._state.local.claim.directory_id:
             return
@@ -228,7 +231,8 @@ class Mesh:
         lost_ns = self._clock.lost_ns
         state.awake_ns = self._clock.read(now_ns, self._period_due_ns)
         if self._clock.lost_ns - lost_ns > state.options.dead_memory_ns // 2:
-            # The others may have forgotten members that died meanwhile. This node's table, and messages from that time, would revive them.
+            # The others may have forgotten members that died meanwhile. This node's table, and messages from that time,
+            # would revive them.
             self._drops_messages = True
             self._discovery.restart(self._table.forget_all())
             self._unconfirmed.clear()

@@ -3,20 +3,23 @@
 Only a member itself raises its incarnation. It does so when a claim of others would win against its own:
 
     others call it suspect or dead             it refutes that (SWIM, 4.2)
-    others remember it from before a restart   a restarted node does not know its last incarnation, and learns it from them
+    others remember it from before a restart   a restarted node does not know its last incarnation,
+                                               and learns it from them
 
-**Joining.** A new process begins with incarnation 0, which no member adds to its table, and requests a table from a seed. It joins if its
-name is free there, if the name belongs to its own data directory, or if the member of that name is dead. It then takes an incarnation above
-all that the table has for its name. If another live node has the name, this node stays outside, reports it and keeps asking. The
-name becomes free when that node is dead. So a second node with the same name changes nothing for the first.
+**Joining.** A new process begins with incarnation 0, which no member adds to its table, and requests a table from a
+seed. It joins if its name is free there, if the name belongs to its own data directory, or if the member of that name
+is dead. It then takes an incarnation above all that the table has for its name. If another live node has the name, this
+node stays outside, reports it and keeps asking. The name becomes free when that node is dead. So a second node with the
+same name changes nothing for the first.
 
-A dead member does not keep its name, because the mesh only says where nodes answer. Whether a node with an emptied data directory may vote
-is decided by the handshake of the nodes that met it, and by the configuration in the log. If the mesh refused such a node, the others could
-not find it even after an operator has replaced it.
+A dead member does not keep its name, because the mesh only says where nodes answer. Whether a node with an emptied data
+directory may vote is decided by the handshake of the nodes that met it, and by the configuration in the log. If the
+mesh refused such a node, the others could not find it even after an operator has replaced it.
 
-Limits: two nodes that start with one name at the same time, each with a seed that does not know the other, both join. Each member keeps the
-one that it heard of first while that one is alive, and reports the other. A process that passes the handshake with the name and directory id
-of a member is taken for it. It can call that member dead until the member starts again.
+Limits: two nodes that start with one name at the same time, each with a seed that does not know the other, both join.
+Each member keeps the one that it heard of first while that one is alive, and reports the other. A process that passes
+the handshake with the name and directory id of a member is taken for it. It can call that member dead until the member
+starts again.
 """
 
 from typing import Final
@@ -111,14 +114,15 @@ class LocalMember:
             self._is_name_taken = True
             self._report_conflict(claim, keeper=claim, other=mine)
         elif claim.incarnation > mine.incarnation:
-            # The other node may have taken over the name because members called this one dead. The next table will show it.
+            # The other node may have taken over the name because members called this one dead.
+            # The next table will show it.
             self.has_joined = False
 
     def _check_copied_directory(self, claim: Claim) -> None:
         """Others know this node's directory id at another address.
 
-        After a move that is the address from before this process started. But if the incarnation there has risen since this node last
-        refuted it, another process is alive with a copy of this data directory.
+        After a move that is the address from before this process started. But if the incarnation there has risen since
+        this node last refuted it, another process is alive with a copy of this data directory.
         """
         if 0 < self._incarnation_elsewhere < claim.incarnation:
             self._report_conflict(claim, keeper=self._state.local.claim, other=claim)

@@ -2,14 +2,15 @@
 
 `wire/gossip_codec.py` turns messages into bytes and back. `proto/gossip.proto` is their published schema.
 
-**Which claim wins** (`merge_claims`). A claim has two parts. The first says who has the name: its directory, incarnation and state. The
-second has the member's own data: address, role, applied index and so on, which the member renews with each heartbeat.
+**Which claim wins** (`merge_claims`). A claim has two parts. The first says who has the name: its directory,
+incarnation and state. The second has the member's own data: address, role, applied index and so on, which the member
+renews with each heartbeat.
 
 1. The higher incarnation wins, as a whole. Of equal incarnations, the higher directory id wins.
 2. Within one incarnation the worse state wins, together with the data of the later heartbeat.
 
-Claims about one name thus form a semilattice: members reach the same result in whatever order, and however often, they receive them. Only
-a higher incarnation brings a dead member back, and only the member itself raises it (SWIM, 4.2).
+Claims about one name thus form a semilattice: members reach the same result in whatever order, and however often, they
+receive them. Only a higher incarnation brings a dead member back, and only the member itself raises it (SWIM, 4.2).
 
 Sources: Das, Gupta and Motivala, "SWIM" (2002); Dadgar, Phillips and Currey, "Lifeguard" (2017).
 """
@@ -61,7 +62,8 @@ class MemberRole(IntEnum):
 class Claim:
     """What a member says about itself or about another one.
 
-    Only the member itself sets `incarnation`, and the fields from `address` on except `state` and `suspected_by`. The others pass them on.
+    Only the member itself sets `incarnation`, and the fields from `address` on except `state` and `suspected_by`.
+    The others pass them on.
     """
 
     node_id: NodeId
@@ -110,7 +112,9 @@ class Nack:
 
 @attrs.frozen
 class PushPull:
-    """Members that the sender knows: all of them, or those that the receiver lacks. Without members it only requests a table."""
+    """Members that the sender knows: all of them, or those that the receiver lacks. Without members it only requests
+    a table.
+    """
 
     members: tuple[Claim, ...]
     reply_wanted: bool

@@ -1,14 +1,15 @@
 """Failure detection: ping, ping-req, ack and nack (SWIM, 3.1 and 4.3; Lifeguard, 3.1).
 
-In each period a member probes one other. It goes through all members in a random order, and shuffles again for each round, so it probes
-each member within two rounds.
+In each period a member probes one other. It goes through all members in a random order, and shuffles again for each
+round, so it probes each member within two rounds.
 
 1. The prober pings the target.
-2. Without an ack in time, it pings again and sends a ping-req to some helpers. They may reach the target where the prober does not.
+2. Without an ack in time, it pings again and sends a ping-req to some helpers. They may reach the target where the
+   prober does not.
 3. Without an ack by the end of the period, the prober suspects the target.
 
-A helper that gets no ack answers with a nack, which proves that the helper is reachable. If no helper answers at all, the prober itself
-may be the slow one, and its awareness score rises. With a higher score each probe takes more periods.
+A helper that gets no ack answers with a nack, which proves that the helper is reachable. If no helper answers at all,
+the prober itself may be the slow one, and its awareness score rises. With a higher score each probe takes more periods.
 """
 
 from typing import Final

@@ -1,11 +1,12 @@
 """Push/pull: two members exchange their whole tables (anti-entropy). This finds what no broadcast reached.
 
-    table request      PushPull without members, reply wanted      from a node that joins, to a seed
-    table              all members that the sender knows, reply wanted      the answer to a request; also sent at intervals
-    missing claims     no reply wanted                             the answer to a table
+    table request    PushPull without members, reply wanted            from a node that joins, to a seed
+    table            all members that the sender knows, reply wanted   the answer to a request; also at intervals
+    missing claims   no reply wanted                                   the answer to a table
 
-The bytes of an exchange grow with the mesh, so exchanges become rarer in a large one. If many members join at the same time, as when the halves
-of a split meet, broadcasts miss some of them. A member then exchanges tables as soon as its own has grown.
+The bytes of an exchange grow with the mesh, so exchanges become rarer in a large one. If many members join at the same
+time, as when the halves of a split meet, broadcasts miss some of them. A member then exchanges tables as soon as its
+own has grown.
 """
 
 from typing import Final

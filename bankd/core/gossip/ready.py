@@ -1,6 +1,7 @@
 """The output of the mesh: messages for the driver to send, and events for it to log.
 
-`Mesh.ready()` returns each item once. The protocol tolerates loss, so the driver drops a message that it cannot send immediately.
+`Mesh.ready()` returns each item once. The protocol tolerates loss, so the driver drops a message that it cannot
+send immediately.
 """
 
 import attrs
@@ -46,7 +47,9 @@ class AddressChanged:
 
 @attrs.frozen
 class Refuted:
-    """Others called this node suspect, dead or left, or remember it from before its restart. It raised its incarnation."""
+    """Others called this node suspect, dead or left, or remember it from before its restart.
+    It raised its incarnation.
+    """
 
     state: MemberState
     incarnation: int
@@ -54,9 +57,11 @@ class Refuted:
 
 @attrs.frozen
 class NameTaken:
-    """Two nodes use one name. `directory_id` keeps it. The other node, at `address`, cannot join until the first one is dead.
+    """Two nodes use one name. `directory_id` keeps it. The other node, at `address`, cannot join until the first one
+    is dead.
 
-    Equal directory ids: two processes run with copies of one data directory, and the members see sometimes one, sometimes the other.
+    Equal directory ids: two processes run with copies of one data directory, and the members see sometimes one,
+    sometimes the other.
     """
 
     node_id: NodeId

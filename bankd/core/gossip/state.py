@@ -15,7 +15,8 @@ from bankd.core.gossip.ready import GossipMessageIgnored, Member, MeshEvent
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 NEVER: Final = 2**63  # the due time when nothing is due
-# In one period; two are usual. Without this limit a burst of messages to few members would use up all transmits of a broadcast.
+# In one period; two are usual. Without this limit a burst of messages to few members would use up all transmits of
+# a broadcast.
 MESSAGES_WITH_BROADCASTS_MAX: Final = 6
 _ALIVE = MemberState.ALIVE
 
@@ -73,14 +74,17 @@ class State:
         self.events.append(GossipMessageIgnored(self.sender, reason))
 
     def ping(self, claim: Claim) -> None:
-        """Ping a member outside the order of probes. The ping carries what this node holds against it, so its ack refutes that."""
+        """Ping a member outside the order of probes. The ping carries what this node holds against it,
+        so its ack refutes that.
+        """
         self.send(claim, Ping(self.next_sequence(), claim.node_id))
 
     def send(self, to: Claim, body: Body, about: Claim | None = None) -> None:
         """Queue a message to a member. `to`: its latest claim. `about`: a claim that the receiver needs for this body.
 
-        If this node suspects the receiver, or knows it by a higher incarnation or another directory, the message says so first. A
-        suspect thus learns of the suspicion from each member that it talks to, and can refute immediately (Lifeguard's buddy system).
+        If this node suspects the receiver, or knows it by a higher incarnation or another directory, the message says
+        so first. A suspect thus learns of the suspicion from each member that it talks to, and can refute immediately
+        (Lifeguard's buddy system).
         """
         claims = [self.local.claim]
         record = self.members.get(to.node_id)

@@ -2,14 +2,16 @@
 
 A timeout begins long, and becomes shorter with each other member that gets no ack from the suspect either:
 
-    shortest    suspicion_mult periods, times log10 of the members: time for the suspicion to spread, and for the refutation
+    shortest    suspicion_mult periods, times log10 of the members: time for the suspicion to spread,
+                and for the refutation
     longest     suspicion_max_mult times the shortest
 
-A member that itself receives nothing finds no confirmation. It thus waits long, and may be reachable again before it calls others dead.
+A member that itself receives nothing finds no confirmation. It thus waits long, and may be reachable again before it
+calls others dead.
 
-**The final ping** is our addition. When the timeout ends, this node pings the suspect once more, directly, and calls it dead one period
-later. Each member does this for itself, and does not adopt a death that it only hears about. Otherwise, when the halves of a split
-meet again, each half would make the other call all its members dead.
+**The final ping** is our addition. When the timeout ends, this node pings the suspect once more, directly, and calls it
+dead one period later. Each member does this for itself, and does not adopt a death that it only hears about. Otherwise,
+when the halves of a split meet again, each half would make the other call all its members dead.
 """
 
 from math import log, log10
@@ -43,8 +45,8 @@ class Suspicions:
     def begin(self, suspect: NodeId, suspected_by: NodeId, others: int, awake_ns: int) -> None:
         """Start a timeout.
 
-        `suspected_by`: the member that got no ack; empty: others call the suspect dead, so the timeout is the shortest immediately.
-        `others`: the number of live members except this node, including the suspect.
+        `suspected_by`: the member that got no ack; empty: others call the suspect dead, so the timeout is the shortest
+        immediately. `others`: the number of live members except this node, including the suspect.
         """
         options = self._options
         shortest_ns = int(options.suspicion_mult * max(1.0, log10(others + 1)) * options.period_ns)

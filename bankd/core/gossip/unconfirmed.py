@@ -1,13 +1,14 @@
 """Unconfirmed members: nodes that other members mention, and that have not answered this node yet.
 
-One message can name a thousand nodes that do not exist. If they entered the table, it would have no room for real members, and probes
-would find a dead member late. So this node pings each node that it only hears about, and adds it to the table when it answers. It does the
-same with a member that allegedly has an incarnation too high to believe from others: the member may have refuted a false claim, and
-this node may have a false address of it.
+One message can name a thousand nodes that do not exist. If they entered the table, it would have no room for real
+members, and probes would find a dead member late. So this node pings each node that it only hears about, and adds it to
+the table when it answers. It does the same with a member that allegedly has an incarnation too high to believe from
+others: the member may have refuted a false claim, and this node may have a false address of it.
 
-**The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each period. Each answer allows
-two more immediately, so a new node knows a large mesh after a few round trips. After a period without answers the number halves, so a
-thousand false names cost little more than a probe. The node that was mentioned last comes first.
+**The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each period. Each
+answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period without
+answers the number halves, so a thousand false names cost little more than a probe. The node that was mentioned last
+comes first.
 """
 
 from typing import Final
@@ -22,7 +23,9 @@ TRIES_MAX: Final = 3  # because messages may be lost
 
 
 class UnconfirmedMembers:
-    """Pings each node in three periods, or once while no node answers. Then it forgets the node until a member mentions it again."""
+    """Pings each node in three periods, or once while no node answers. Then it forgets the node until a member mentions
+    it again.
+    """
 
     __slots__ = ("_has_answer", "_pinged", "_pings_left", "_pings_per_period", "_queue", "_state")
 

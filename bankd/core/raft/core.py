@@ -204,7 +204,8 @@ class Raft(RaftStatus):
         return self._membership.start_change(wanted, addresses)
 
     def raise_version(self, version: int) -> LogIndex:
-        """Raise the cluster version (see `core.versions`). Return the index of the entry, which takes effect with its commit.
+        """Raise the cluster version (see `core.versions`). Return the index of the entry,
+        which takes effect with its commit.
 
         The caller has checked that every member reads this version.
 
@@ -262,13 +263,15 @@ class Raft(RaftStatus):
         return True
 
     def set_takes_commands(self, takes_commands: bool, *, catches_up: bool = True) -> None:
-        """Say whether this node has room for entries with commands. Without it, a follower ignores them, except those that a new
-        leader needs if it `catches_up` (see `follower`).
+        """Say whether this node has room for entries with commands. Without it, a follower ignores them, except those
+        that a new leader needs if it `catches_up` (see `follower`).
         """
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
 
     def set_applies_backlog(self, applies_backlog: bool) -> None:
-        """Say whether this node has so many committed entries to apply that it could not serve for a while if it led."""
+        """Say whether this node has so many committed entries to apply that it could not serve for a while if
+        it led.
+        """
         self._state.applies_backlog = applies_backlog
 
     def report_unreachable(self, peer: NodeId) -> None:

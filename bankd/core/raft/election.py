@@ -214,10 +214,11 @@ class Election:
             self._count_votes()
 
     def on_timeout_now(self, message: TimeoutNow) -> None:
-        """Campaign, because the leader transfers its leadership to this node: immediately, or as soon as the backlog is applied.
+        """Campaign, because the leader transfers its leadership to this node: immediately,
+        or as soon as the backlog is applied.
 
-        An election timeout after the leader began, it continues to lead. It began earlier than its message came, so this
-        node waits for half of that.
+        An election timeout after the leader began, it continues to lead. It began earlier than its message came, so
+        this node waits for half of that.
         """
         state = self._state
         if state.leads or not self._may_campaign():

@@ -29,7 +29,8 @@ class ChangeRefused(Exception):
     """The members stay as they are. `reason`, and the `nodes` that caused it:
 
     "leadership_transfer"    a leadership transfer is in progress
-    "not_serving_yet"        the leader has not committed an entry of its term: there may be a change it does not know (R07)
+    "not_serving_yet"        the leader has not committed an entry of its term: there may be a change it does not
+                             know (R07)
     "change_in_progress"     the last change is not complete
     "no_voters"              the new configuration has no voters
     "not_caught_up"          `nodes` are refilling, or not learners that keep up: as voters they would delay commits

@@ -11,11 +11,11 @@ ignored and reported (`MessageIgnored`). Entries up to the commit index are neve
 them.
 
 A follower without room for more data (`State.takes_commands`) answers heartbeats, and ignores appends with commands and
-snapshots, as it does while its disk is stalled. So it confirms reads, and counts for no write. There are two exceptions,
-or a cluster in which most nodes lack room could neither read nor add one:
+snapshots, as it does while its disk is stalled. So it confirms reads, and counts for no write. There are two
+exceptions, or a cluster in which most nodes lack room could neither read nor add one:
 
-- A new leader serves no read before its first entry is committed, and may need this node for that. So the follower takes
-  everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).
+- A new leader serves no read before its first entry is committed, and may need this node for that. So the follower
+  takes everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).
 - It takes other entries without commands, such as changes of the members, if it has all entries before them. If it has
   not, it takes them from the next leader.
 
@@ -138,7 +138,8 @@ def _has_room(state: State, term: Term) -> bool:
 def _is_small(state: State, message: AppendRequest) -> bool:
     """Whether a follower without room for commands can store the message.
 
-    One that does not match the log gets no answer: the leader would send the ignored entries again, with every heartbeat.
+    One that does not match the log gets no answer: the leader would send the ignored entries again,
+    with every heartbeat.
     """
     has_commands = any(entry.type is COMMANDS for entry in message.entries)
     return not has_commands and state.log.matches(message.prev_index, message.prev_term)

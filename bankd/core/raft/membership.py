@@ -23,8 +23,8 @@ Rules:
 - A leader reverts a change by itself when it would lose its quorum otherwise, because the new voters do not respond.
   No other node could be elected without them.
 
-- The cluster version is part of the configuration. It is raised by an entry with the same members, under the rules of any
-  change, and every later change keeps it.
+- The cluster version is part of the configuration. It is raised by an entry with the same members, under the rules of
+  any change, and every later change keeps it.
 
 The steps that follow a commit happen in the next tick. A change takes one tick longer, and commits stay fast.
 

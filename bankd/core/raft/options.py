@@ -35,6 +35,6 @@ class RaftOptions:
                 raise ValueError(f"{field.name} must be at least 1")
         if self.election_ticks <= 2 * self.heartbeat_ticks:
             raise ValueError(
-                f"election_ticks ({self.election_ticks}) must be more than two heartbeats ({self.heartbeat_ticks} ticks "
-                "each), or one lost heartbeat costs a leader"
+                f"election_ticks ({self.election_ticks}) must be more than two heartbeats "
+                f"({self.heartbeat_ticks} ticks each), or one lost heartbeat costs a leader"
             )

@@ -139,9 +139,9 @@ class Progress:
     def record_rejected(self, prev_index: LogIndex, agree_index: LogIndex) -> None:
         """Record the rejection of the append after `prev_index`. The logs cannot match after `agree_index`.
 
-        Late rejections are ignored: those of another append than the last probe, and those of entries that the
-        follower has acknowledged. The latter mean that its disk lost them. Probing again immediately would never end, so
-        the next heartbeat does.
+        Late rejections are ignored: those of another append than the last probe, and those of entries that the follower
+        has acknowledged. The latter mean that its disk lost them. Probing again immediately would never end,
+        so the next heartbeat does.
         """
         if prev_index <= self.match_index:
             return

@@ -20,8 +20,8 @@ On a follower the read is forwarded to the leader, with a number of this node's 
 an answer to a request from before a restart matches no request of now. A forwarded read is refused when the leader
 changes or does not answer within an election timeout. Every read gets an answer.
 
-If leader and follower are a quorum, as in a cluster of three, the request replaces the round. When the follower sent it,
-the follower had not voted in a newer term, and neither has the leader when it arrives. So no newer leader can have
+If leader and follower are a quorum, as in a cluster of three, the request replaces the round. When the follower sent
+it, the follower had not voted in a newer term, and neither has the leader when it arrives. So no newer leader can have
 committed anything before the read. A refilling follower may have forgotten its vote: its request confirms nothing.
 
 Limits: if the followers answer heartbeats but cannot write, reads wait for the no-op without a time limit. Their
@@ -126,7 +126,8 @@ class ReadIndex:
             state.outbox.reads_refused.append(ReadRefused(forwarded.read_id))
             return
         if state.refill is None and log.last_term == state.term:
-            # The last entry came from this leader, so all others are the leader's, too. The read need not wait for a heartbeat.
+            # The last entry came from this leader, so all others are the leader's, too.
+            # The read need not wait for a heartbeat.
             log.commit_to(min(message.index, log.last_index))
         state.outbox.read_states.append(ReadState(forwarded.read_id, message.index))
 

@@ -2,8 +2,8 @@
 
 `send_appends` runs once for each `Ready`, so everything that arrived since the last one leaves in a few large messages
 for each follower. The leader sends entries before its own write is durable, and counts itself only up to what is
-durable on its disk (thesis 10.2.1). Followers learn the commit index from the next append, heartbeat or answer to a read; no message is
-sent for it alone.
+durable on its disk (thesis 10.2.1). Followers learn the commit index from the next append, heartbeat or answer to a
+read; no message is sent for it alone.
 
 Rules:
 - A new leader first appends a no-op. Until it is committed, the commit index may be too low (5.4.2, 6.4).
@@ -296,7 +296,9 @@ class Replication:
             self.appends_due = True
 
     def maybe_commit(self) -> bool:
-        """Commit what is durable on a quorum, if the last of these entries is of this term (5.4.2). Return whether there was any."""
+        """Commit what is durable on a quorum, if the last of these entries is of this term (5.4.2).
+        Return whether there was any.
+        """
         state = self._state
         log = state.log
         if log.commit_index == log.last_index:
@@ -350,7 +352,8 @@ class Replication:
         first_index = progress.next_index
         batch = batches.get(first_index)
         if batch is None:
-            # Followers at the same index share one tuple, by which the driver knows that it must encode the message only once.
+            # Followers at the same index share one tuple, by which the driver knows that it must encode the message
+            # only once.
             batch = batches[first_index] = self._state.log.slice(first_index, self._state.options.append_bytes_max)
         entries, size_bytes = batch
         self._send(peer, progress, entries)

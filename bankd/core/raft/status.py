@@ -87,7 +87,9 @@ class RaftStatus:
 
     @property
     def committed_version(self) -> int:
-        """The cluster version of the newest configuration that this node knows to be committed (see `core.versions`)."""
+        """The cluster version of the newest configuration that this node knows to be committed
+        (see `core.versions`).
+        """
         return self._committed_configuration.configuration.version
 
     @property
@@ -119,7 +121,9 @@ class RaftStatus:
         return self._replication.can_serve
 
     def is_spare(self, peer: NodeId) -> bool:
-        """Whether this node leads, and its last commit did not wait for this member. Most likely the next one will not either."""
+        """Whether this node leads, and its last commit did not wait for this member. Most likely the next one will
+        not either.
+        """
         return self._replication.is_spare(peer)
 
     @property
@@ -129,7 +133,9 @@ class RaftStatus:
 
     @property
     def confirms_reads(self) -> bool:
-        """Whether reads have lately waited for this node: a leader sent it a round to confirm, or it forwarded one itself."""
+        """Whether reads have lately waited for this node: a leader sent it a round to confirm,
+        or it forwarded one itself.
+        """
         return self._state.now_tick - self._state.read_round_tick <= self._state.options.heartbeat_ticks
 
     @property

@@ -1,1 +1,3 @@
-"""`bankd sim`: run simulated clusters from the command line. It has the processes, files and signals that the simulator lacks."""
+"""`bankd sim`: run simulated clusters from the command line. It has the processes, files and signals that the
+simulator lacks.
+"""

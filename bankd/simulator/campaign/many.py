@@ -1,7 +1,7 @@
 """The campaign: many seeds on all cores, until the number or the time is reached.
 
-Each failing seed is added to a file immediately, as the command that repeats it. Ctrl-C, SIGTERM and SIGHUP end the campaign with
-the table of what was run, and with the command that continues it.
+Each failing seed is added to a file immediately, as the command that repeats it. Ctrl-C, SIGTERM and SIGHUP end the
+campaign with the table of what was run, and with the command that continues it.
 """
 
 import json

@@ -32,9 +32,8 @@ ALL_NOTES: Final = 1_000_000  # more than a run has
 NS: Final = 10**9
 GAP: Final = "  "
 CRASH: Final = "CRASH"
-CRASH_PLACE: Final = re.compile(
-    r"\(([^\s()]+:\d+)(?: < [^\s()]+:\d+)*\)$"
-)  # the innermost, as `violation_of` writes it
+# Finds the innermost place of a crash, as `violation_of` writes it.
+CRASH_PLACE: Final = re.compile(r"\(([^\s()]+:\d+)(?: < [^\s()]+:\d+)*\)$")
 
 
 @attrs.frozen

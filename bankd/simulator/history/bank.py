@@ -1,8 +1,8 @@
 """The rules of the bank for the search: one command at a time, each with its answer (docs/guarantees.md).
 
-The search tries commands in many orders, so a bank never changes: `answer` returns another one. It holds facts, which stay once
-they are known (the recorded outcome of an id, an open account), and the sums of money that moved. To copy little, a bank holds
-only what is new and refers to an older bank for the rest.
+The search tries commands in many orders, so a bank never changes: `answer` returns another one. It holds facts, which
+stay once they are known (the recorded outcome of an id, an open account), and the sums of money that moved. To copy
+little, a bank holds only what is new and refers to an older bank for the rest.
 """
 
 from typing import Final

@@ -1,7 +1,8 @@
-"""The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/guarantees.md). And what checkers report.
+"""The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/guarantees.md).
+And what checkers report.
 
-A decision is a row with its answer: a transfer, an opening (a payment from `@opening` to an account that does not exist yet), or a
-read of a balance. Decisions are plain tuples, because a history has millions of them.
+A decision is a row with its answer: a transfer, an opening (a payment from `@opening` to an account that does not exist
+yet), or a read of a balance. Decisions are plain tuples, because a history has millions of them.
 """
 
 from collections.abc import Callable, Collection
@@ -23,9 +24,9 @@ OPENING_LIMIT_EXCEEDED: Final = 1003
 BALANCE_READ: Final = 1004
 NO_ACCOUNT_READ: Final = 1005
 
-# source, target, amount, status, available (None: the answer does not say), record, log index. Of an opening the target is the
-# account; of a read both accounts are the one that was read, and the amount is the balance seen. Decisions of one
-# record come in their order.
+# source, target, amount, status, available (None: the answer does not say), record, log index. Of an opening the target
+# is the account; of a read both accounts are the one that was read, and the amount is the balance seen. Decisions of
+# one record come in their order.
 Decision = tuple[AccountId, AccountId, int, int, int | None, int, int]
 
 BalanceOf = Callable[[AccountId], int | None]  # None: no such account
@@ -111,7 +112,8 @@ class Finding:
 class Report:
     """`operations` were looked at, a batch counting as many as it has rows.
 
-    `unjudged` of them could not be judged: their answer names no index, or too many writes of unknown outcome touch their accounts.
+    `unjudged` of them could not be judged: their answer names no index, or too many writes of unknown outcome touch
+    their accounts.
     """
 
     findings: tuple[Finding, ...]

@@ -1,8 +1,8 @@
 """What each call of a part did, and when, as all answers together show.
 
-The answer to a retry, or to a question for an outcome, gives the outcome of a write whose own answer was lost, and that it was
-decided by then. If a read does not find an id, the id was decided later or never. So a write gets an outcome and bounds in time
-here. Only writes that no answer mentions stay unknown.
+The answer to a retry, or to a question for an outcome, gives the outcome of a write whose own answer was lost, and that
+it was decided by then. If a read does not find an id, the id was decided later or never. So a write gets an outcome and
+bounds in time here. Only writes that no answer mentions stay unknown.
 
 Answers that exclude each other are found on the way (`Contradiction`): then no order is right.
 """
@@ -34,9 +34,8 @@ NEVER: Final = 2**100  # after every return
 
 Key = tuple[str, str | int]  # as in the names of a call; ("open", number) of an opening without a request id
 Asked = tuple[AccountId, AccountId, int]
-Row = tuple[
-    AccountId, AccountId, int, int | None, int | None
-]  # what was asked, its status, the balance that fell short
+# What was asked, its status, the balance that fell short.
+Row = tuple[AccountId, AccountId, int, int | None, int | None]
 
 
 @attrs.define(eq=False)
@@ -82,7 +81,9 @@ class Effect:
 
 
 class Contradiction(Exception):
-    """Answers that no order explains. `promise`: the number of the contract that they break. Caught by both checkers."""
+    """Answers that no order explains. `promise`: the number of the contract that they break.
+    Caught by both checkers.
+    """
 
     def __init__(self, promise: str, text: str, *calls: Call) -> None:
         super().__init__(text)
@@ -91,7 +92,9 @@ class Contradiction(Exception):
 
 @attrs.define
 class IdAnswers:
-    """What all answers say about one id: the outcome, the first return that mentions it, the last call that did not find it."""
+    """What all answers say about one id: the outcome, the first return that mentions it,
+    the last call that did not find it.
+    """
 
     outcome: tuple[Asked, int] | None = None
     available: int | None = None

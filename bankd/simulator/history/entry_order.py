@@ -1,10 +1,10 @@
 """Find an order for the decisions of one log entry.
 
-An entry carries many commands, and no answer shows their order. An order is right if every decision fits the balances that those
-before it left. Rows of one batch keep their sequence.
+An entry carries many commands, and no answer shows their order. An order is right if every decision fits the balances
+that those before it left. Rows of one batch keep their sequence.
 
-Two things keep the search short. Every answer says whether money moved, so the balances follow from the *set* of decisions placed
-so far: each set is examined once. And a decision that moved nothing and fits now can be placed now.
+Two things keep the search short. Every answer says whether money moved, so the balances follow from the *set* of
+decisions placed so far: each set is examined once. And a decision that moved nothing and fits now can be placed now.
 """
 
 from collections import deque
@@ -27,7 +27,8 @@ Balances = dict[AccountId, int | None]
 
 
 def fits_in_some_order(group: Sequence[Decision], index: int, hypotheses: Hypotheses) -> bool | None:
-    """Say whether these decisions, sharing accounts, fit in some order; None: too many to try. Their money is not moved.
+    """Say whether these decisions, sharing accounts, fit in some order; None: too many to try.
+    Their money is not moved.
 
     Only the hypotheses in which they do are kept, extended where they must be.
     """

@@ -2,8 +2,8 @@
 
 One pass over the records; after `gather` everything is filed by log index, ready to be replayed:
 
-- `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each other
-  (one id at two indexes, or with two outcomes) are findings already.
+- `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
+  other (one id at two indexes, or with two outcomes) are findings already.
 - `reads`: what was read at an index.
 - `real_time`: for the real-time order, when the things that have one place in the log can have happened.
 - `unknown`: writes that may have taken effect, at an index that no answer names.
@@ -118,9 +118,8 @@ class Evidence:
     _decided: dict[Key, Decision] = attrs.field(factory=dict)
     _mentions: dict[Key, Mentions] = attrs.field(factory=dict)
     _tries: dict[Key, list[tuple[Asked, int]]] = attrs.field(factory=dict)  # what was asked, and when
-    _carriers: dict[Key, list[int]] = attrs.field(
-        factory=dict
-    )  # calls that may have decided it, except the one whose answer says so
+    # Calls that may have decided it, except the one whose answer says so.
+    _carriers: dict[Key, list[int]] = attrs.field(factory=dict)
     _absent: dict[Key, int] = attrs.field(factory=dict)  # the highest index as of which an id was not there
     _absences: list[tuple[Key, int, int]] = attrs.field(factory=list)  # id, index of the state, record
     _contradictions: list[Contradiction] = attrs.field(factory=list)

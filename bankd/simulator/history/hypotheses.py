@@ -1,20 +1,20 @@
 """Track which writes of unknown outcome can have taken effect so far.
 
-A *hypothesis* is one set of such writes. All hypotheses share the balances that follow from known writes; each adds what its own
-writes moved. The replay asks for every answer whether it fits some hypothesis:
+A *hypothesis* is one set of such writes. All hypotheses share the balances that follow from known writes; each adds
+what its own writes moved. The replay asks for every answer whether it fits some hypothesis:
 
 1. A hypothesis in which the answer fits is kept as it is.
-2. Otherwise it is extended by unknown writes on the accounts concerned, one at a time and fewest first, until the answer fits, no
-   account is overdrawn and every account that is used exists. All smallest extensions are kept.
+2. Otherwise it is extended by unknown writes on the accounts concerned, one at a time and fewest first, until the
+   answer fits, no account is overdrawn and every account that is used exists. All smallest extensions are kept.
 3. If no hypothesis can be extended, the answer is wrong.
 
-Smallest extensions are enough: an unknown write that no answer has shown yet can be added later, because it has no return that it
-must precede. So a part of what really happened is always among the hypotheses, and a violation is a violation. Some wrong answers pass,
-because an unknown write can take effect at any time, money need not be there in the order in which it was spent, and rows of a batch
-are judged one by one.
+Smallest extensions are enough: an unknown write that no answer has shown yet can be added later, because it has no
+return that it must precede. So a part of what really happened is always among the hypotheses, and a violation is a
+violation. Some wrong answers pass, because an unknown write can take effect at any time, money need not be there in the
+order in which it was spent, and rows of a batch are judged one by one.
 
-After `EXTENSIONS_MAX` tries or with more than `HYPOTHESES_MAX` hypotheses, the accounts concerned are given up: answers about them are counted, but
-no longer judged.
+After `EXTENSIONS_MAX` tries or with more than `HYPOTHESES_MAX` hypotheses, the accounts concerned are given up: answers
+about them are counted, but no longer judged.
 """
 
 from collections import deque
@@ -33,7 +33,9 @@ HYPOTHESES_MAX: Final = 32
 
 @attrs.frozen
 class Hypothesis:
-    """`added` are numbers of unknown writes; the rest follows: how they changed balances, and which accounts they opened."""
+    """`added` are numbers of unknown writes; the rest follows: how they changed balances,
+    and which accounts they opened.
+    """
 
     added: frozenset[int] = frozenset()
     deltas: dict[AccountId, int] = attrs.field(factory=dict, eq=False)
@@ -42,10 +44,11 @@ class Hypothesis:
 
 @attrs.define(eq=False)
 class Hypotheses:
-    """`balances` is shared with the replay; hypotheses are kept relative to it, and what all of them added goes into it.
+    """`balances` is shared with the replay; hypotheses are kept relative to it, and what all of them added goes
+    into it.
 
-    Invariant: `special` holds every account that was given up or is not the same in all hypotheses; with one hypothesis and
-    nothing given up it is empty, and `balances` alone says what is true.
+    Invariant: `special` holds every account that was given up or is not the same in all hypotheses; with one hypothesis
+    and nothing given up it is empty, and `balances` alone says what is true.
     """
 
     balances: dict[AccountId, int]
@@ -116,7 +119,8 @@ class Hypotheses:
     def extensions(
         self, hypothesis: Hypothesis, decisions: Sequence[Decision], index: int, view: BalanceOf
     ) -> list[Hypothesis] | None:
-        """The hypothesis itself where all of these fit its balances, else its smallest extensions. None: too many to try.
+        """The hypothesis itself where all of these fit its balances, else its smallest extensions. None:
+        too many to try.
 
         `view` is the hypothesis's, or what the caller made of it.
         """
@@ -162,7 +166,9 @@ class Hypotheses:
         return sorted(number for number in numbers if self._possible(hypothesis, number, index))
 
     def _possible(self, hypothesis: Hypothesis, number: int, index: int) -> bool:
-        """Called by then, with an id that nothing else has, and opening only what is not open, as far as that is known."""
+        """Called by then, with an id that nothing else has, and opening only what is not open,
+        as far as that is known.
+        """
         write = self.unknown[number]
         if number in hypothesis.added or number in self._settled or index < self.index_min[number]:
             return False

@@ -1,7 +1,8 @@
 """A history as JSON lines: one record a line, in any order; blank lines are skipped.
 
-The keys of an object are the fields of its class (`records.py`). Optional ones are left out if they have their default. A line that is
-not exactly a record is refused with file and line, and so is a file without records. docs/testing.md shows the lines.
+The keys of an object are the fields of its class (`records.py`). Optional ones are left out if they have their default.
+A line that is not exactly a record is refused with file and line, and so is a file without records.
+docs/testing.md shows the lines.
 """
 
 import json

@@ -1,28 +1,32 @@
 """Search for an order in which one bank gives exactly the recorded answers.
 
-The order must keep that of real time: what returned before something else was called comes first. A write of unknown outcome has
-no return: it took effect at any time after its call, or never. No verdict depends on a log index. There are three steps:
+The order must keep that of real time: what returned before something else was called comes first. A write of unknown
+outcome has no return: it took effect at any time after its call, or never. No verdict depends on a log index.
+There are three steps:
 
 1. `AllOrders` with little work: enough for histories with few concurrent calls.
-2. Answers that exclude each other are a violation (`effects`). Otherwise an order is proposed and replayed (`proposal`). That
-   decides nearly every right history with many concurrent calls or many unknown outcomes.
+2. Answers that exclude each other are a violation (`effects`). Otherwise an order is proposed and replayed
+   (`proposal`). That decides nearly every right history with many concurrent calls or many unknown outcomes.
 3. `AllOrders` with all the work that is left.
 
-`AllOrders` goes through the returns in time. A *state* is the bank after some operations, and which of the operations in progress are
-among them. A returning operation must be among them. If it is not, operations in progress are put in order, fewest first, until it
-can come last with its answer. If there is no way, the search goes back to an earlier return. It never enters a state twice.
+`AllOrders` goes through the returns in time. A *state* is the bank after some operations, and which of the operations
+in progress are among them. A returning operation must be among them. If it is not, operations in progress are put in
+order, fewest first, until it can come last with its answer. If there is no way, the search goes back to an earlier
+return. It never enters a state twice.
 
 It stays short without missing an order:
-- Parts of the history that share no account and no id are searched separately; so are, at a return, the operations in progress.
+- Parts of the history that share no account and no id are searched separately; so are, at a return,
+  the operations in progress.
 - An operation that changes nothing and gets its answer now is put in order now.
-- The bank follows from the set of operations in order and their answers. So a state is remembered by their numbers, and by the
-  answers of those whose answer is unknown.
+- The bank follows from the set of operations in order and their answers. So a state is remembered by their numbers, and
+  by the answers of those whose answer is unknown.
 
-Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. Reads that need not be linearizable
-(stale, bounded, at least) are skipped and counted.
+Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. Reads that need not be
+linearizable (stale, bounded, at least) are skipped and counted.
 
 Sources: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for linearizability" (2017):
-memory of states, just-in-time order; Horn and Kroening, "Faster linearizability checking via P-compositionality" (2015).
+memory of states, just-in-time order; Horn and Kroening, "Faster linearizability checking via
+P-compositionality" (2015).
 """
 
 from collections import deque
@@ -67,7 +71,9 @@ class Searched:
 
 @attrs.frozen
 class State:
-    """`ordered` are calls in progress, by number, that were put in order; `guessed` the answers of those without one."""
+    """`ordered` are calls in progress, by number, that were put in order; `guessed` the answers of those
+    without one.
+    """
 
     bank: Bank
     ordered: frozenset[int] = frozenset()

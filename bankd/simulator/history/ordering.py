@@ -1,12 +1,12 @@
 """Put effects in order: each read picks the writes that came before it, until all picks fit together.
 
-A balance that was read leaves few sets of writes that can have come before it (`readings`). At first each read picks the likeliest.
-Then the effects are put in order, each as late as possible: a write waits for the reads that it must not come before, a read for
-the writes that it picked. If they wait for each other in a circle, one of the reads in it must pick another set. The search tries
-each of them, the cheapest first, and prefers what got far.
+A balance that was read leaves few sets of writes that can have come before it (`readings`). At first each read picks
+the likeliest. Then the effects are put in order, each as late as possible: a write waits for the reads that it must not
+come before, a read for the writes that it picked. If they wait for each other in a circle, one of the reads in it must
+pick another set. The search tries each of them, the cheapest first, and prefers what got far.
 
-This is conflict-based search, which plans the paths of many robots: Sharon and others, "Conflict-based search for optimal
-multi-agent pathfinding" (2015).
+This is conflict-based search, which plans the paths of many robots: Sharon and others, "Conflict-based search for
+optimal multi-agent pathfinding" (2015).
 """
 
 import heapq

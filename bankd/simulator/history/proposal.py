@@ -4,8 +4,8 @@
 2. `unknown`: which writes of unknown outcome took effect, from the balances that were read later
 3. `ordering`: an order in which each read finds its balance
 
-The proposal leaves out what has no effect, such as retries and questions for an outcome: each is put where its id was decided, or
-not yet.
+The proposal leaves out what has no effect, such as retries and questions for an outcome:
+each is put where its id was decided, or not yet.
 """
 
 from bisect import bisect_right

@@ -1,9 +1,9 @@
 """What a balance that was read says about the writes around it.
 
-The balance is the sum of all writes before the read. Writes that had returned when the read was called are certainly among them.
-Of those that were in progress at the same time, any may be. But some sets of them are likelier than others: a node answers all
-calls of a log entry together, in any order, and answers entries in the order of the log. So a read probably saw all writes that
-returned before some pause between returns, and a cost says how far a set is from that.
+The balance is the sum of all writes before the read. Writes that had returned when the read was called are certainly
+among them. Of those that were in progress at the same time, any may be. But some sets of them are likelier than others:
+a node answers all calls of a log entry together, in any order, and answers entries in the order of the log. So a read
+probably saw all writes that returned before some pause between returns, and a cost says how far a set is from that.
 """
 
 import heapq
@@ -35,7 +35,8 @@ Sum = tuple[int, int]  # what a set of writes moved, and the set: bits by number
 class Reading:
     """`free`: writes in progress that may have come before, by return; `before`: those that certainly did, as bits.
 
-    `moved` is the balance without all that certainly came before: what some of `free`, and writes of unknown outcome, moved.
+    `moved` is the balance without all that certainly came before: what some of `free`, and writes of unknown outcome,
+    moved.
     """
 
     effect: Effect
@@ -90,7 +91,9 @@ class Reading:
         return any(self.moved - level - moved in sums for moved, _ in first)
 
     def _sums(self) -> list[list[Sum]]:
-        """Of all subsets of each half. Of too many writes, the outermost are taken to be in the order of their returns."""
+        """Of all subsets of each half. Of too many writes, the outermost are taken to be in the order of
+        their returns.
+        """
         if not self._halves:
             read = _returned(self.effect)
             near = sorted(self.free, key=lambda write: abs(_returned(write) - read))
@@ -162,7 +165,9 @@ def accounts_of(effects: Iterable[Effect]) -> dict[AccountId, list[Effect]]:
 
 
 def overlaps(account: AccountId, effects: Iterable[Effect]) -> Iterator[tuple[Effect, list[Effect], int]]:
-    """Everything that changes nothing on this account, with the writes in progress then, and what those before had moved."""
+    """Everything that changes nothing on this account, with the writes in progress then,
+    and what those before had moved.
+    """
     effects = sorted(effects, key=lambda effect: effect.called)
     arriving = [effect for effect in reversed(effects) if account in effect.changes]
     in_progress: list[Effect] = []

@@ -1,12 +1,14 @@
 """Compare the order of the log with the order of real time.
 
-Everything has a *place* in the log, and happened between a call and a return. The decisions of log index i have place 2i, reads of
-its state 2i+1, because a read sees whole entries. If A returned before B was called, A's place must come first. Two reads may share a
-place. Two writes may share one only if their calls overlapped, because an entry is proposed once, with calls that were there.
+Everything has a *place* in the log, and happened between a call and a return. The decisions of log index i have place
+2i, reads of its state 2i+1, because a read sees whole entries. If A returned before B was called, A's place must come
+first. Two reads may share a place. Two writes may share one only if their calls overlapped, because an entry is
+proposed once, with calls that were there.
 
 So only two times matter for each place: its latest call, and its earliest return.
 
-Herlihy and Wing, "Linearizability" (1990), 3.1: the order that must be kept is the one of operations that do not overlap.
+Herlihy and Wing, "Linearizability" (1990), 3.1: the order that must be kept is the one of operations that do
+not overlap.
 """
 
 from bisect import bisect_left

@@ -84,8 +84,8 @@ class Opened:
 class Moved:
     """One byte a row: a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED. The mappings are by row.
 
-    `decided` holds every row that was decided at another index than the record's. `available`: funds were
-    insufficient, and this was the balance. `differs`: an id conflict, and these fields were others ("from", "to", "amount").
+    `decided` holds every row that was decided at another index than the record's. `available`: funds were insufficient,
+    and this was the balance. `differs`: an id conflict, and these fields were others ("from", "to", "amount").
     """
 
     statuses: bytes

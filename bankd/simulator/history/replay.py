@@ -1,8 +1,8 @@
 """Replay the log index by index, and compare every answer with the balances of that moment.
 
-The decisions of an index are tried in the order of the records. That is nearly always right and costs a few dict operations. Only the
-others go to `entry_order` and `hypotheses`. The replay continues with what was answered, so one wrong answer is one finding; its accounts are
-not judged any further.
+The decisions of an index are tried in the order of the records. That is nearly always right and costs a few dict
+operations. Only the others go to `entry_order` and `hypotheses`. The replay continues with what was answered, so one
+wrong answer is one finding; its accounts are not judged any further.
 """
 
 from collections.abc import Mapping, Sequence
@@ -57,7 +57,9 @@ class Replay:
                 return
 
     def _judge_reads(self, index: int, reads: Sequence[Decision]) -> None:
-        """Those that an unknown write may have to do with together, for they saw one state; the others by themselves."""
+        """Those that an unknown write may have to do with together, for they saw one state;
+        the others by themselves.
+        """
         hypotheses = self.hypotheses
         uncertain = [decision for decision in reads if hypotheses.touches(decision[0])]
         if uncertain and not self._judged(index, uncertain):

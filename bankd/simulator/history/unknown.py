@@ -1,12 +1,13 @@
 """Guess which writes of unknown outcome took effect, and by when, from the balances that were read later.
 
-What such writes moved on an account by the time of a read is its *level*: the balance that was read, without what is known to have
-moved (`readings`). It stays the same from read to read, until some of them take effect.
+What such writes moved on an account by the time of a read is its *level*: the balance that was read, without what is
+known to have moved (`readings`). It stays the same from read to read, until some of them take effect.
 
-The search goes from read to read. Where the level must change, it tries sets of writes that move the right sum. A transfer changes
-two accounts, so the reads of the other account show soon whether a guess was right. Which sets are likely depends on how answers were
-lost: one by one, or all for a while because a leader had failed. The cheapest guess is extended first. Its cost includes the least that the
-remaining reads of each account will cost (`AccountReads`), whatever happens on the other accounts.
+The search goes from read to read. Where the level must change, it tries sets of writes that move the right sum. A
+transfer changes two accounts, so the reads of the other account show soon whether a guess was right. Which sets are
+likely depends on how answers were lost: one by one, or all for a while because a leader had failed. The cheapest guess
+is extended first. Its cost includes the least that the remaining reads of each account will cost (`AccountReads`),
+whatever happens on the other accounts.
 """
 
 import heapq
@@ -37,7 +38,9 @@ Used = tuple["Used", Reading, tuple[int, ...]] | None
 
 @attrs.define(eq=False)
 class AccountReads:
-    """The reads of one account. `remaining`: by the level at a read, the least cost of it and those that follow; of others, and the best."""
+    """The reads of one account. `remaining`: by the level at a read, the least cost of it and those that follow;
+    of others, and the best.
+    """
 
     places: list[int]  # in the order of all effects
     readings: list[Reading]
@@ -63,7 +66,9 @@ class AccountReads:
         return line
 
     def cost(self, place: int, level: int, changed: bool) -> float:
-        """Of all reads from here on. `changed`: writes took effect since the last read, maybe not all of them are known yet."""
+        """Of all reads from here on. `changed`: writes took effect since the last read,
+        maybe not all of them are known yet.
+        """
         at = bisect_left(self.places, place)
         if at == len(self.places):
             return 0.0
@@ -93,7 +98,9 @@ class AccountReads:
 
 
 class Subsets:
-    """Of writes that touch one account, by what they move: those of one half are looked up by what the other half leaves."""
+    """Of writes that touch one account, by what they move: those of one half are looked up by what the other
+    half leaves.
+    """
 
     def __init__(self, writes: Sequence[Effect], account: AccountId) -> None:
         self._first = _subsets(writes[::2], account)

@@ -1,8 +1,8 @@
 """Judge a history by its log indexes: sort by index, replay the bank, compare every answer, check real time.
 
-The log indexes in the answers say in which order things happened, so there is nothing to search. It takes a few microseconds an
-operation, and works for all read modes. The checker trusts the indexes: if two nodes disagree about an index, it finds that only if an answer fits
-no log.
+The log indexes in the answers say in which order things happened, so there is nothing to search. It takes a few
+microseconds an operation, and works for all read modes. The checker trusts the indexes: if two nodes disagree about an
+index, it finds that only if an answer fits no log.
 
 The package's header lists the steps. Answers without an index are judged by the order of real time.
 """

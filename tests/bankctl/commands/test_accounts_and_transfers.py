@@ -193,8 +193,8 @@ def test_status_ends_as_the_transfer_ended(ask):
     ran = ask("status t1")
     assert ran.exit is Exit.REFUSED
     assert (
-        ran.out
-        == "acct1 -> acct2  30.00   refused: insufficient funds (acct1 had 12.50)   index 3   id t1   2023-11-14T22:13:23.000Z\n"
+        ran.out == "acct1 -> acct2  30.00   refused: insufficient funds "
+        "(acct1 had 12.50)   index 3   id t1   2023-11-14T22:13:23.000Z\n"
     )
     assert ask("status t1 -o json").json["available"] == "1250"
 

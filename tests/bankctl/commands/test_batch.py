@@ -40,10 +40,7 @@ def test_result_rows_in_json(ask):
         "batch - --format csv -o json", stdin=b"from,to,amount,tx_id\nacct1,acct2,2.00,t1\nacct2,acct1,99.00,t2\n"
     )
     assert ran.out == (
-        '{"rows":[{"row":"1","tx_id":"t1","from":"acct1","to":"acct2","amount":"200","status":"COMMITTED_OK","index":"3",'
-        '"time":"2023-11-14T22:13:23.000000000Z"},{"row":"2","tx_id":"t2","from":"acct2","to":"acct1","amount":"9900",'
-        '"status":"COMMITTED_INSUFFICIENT_FUNDS","index":"3","time":"2023-11-14T22:13:23.000000000Z",'
-        '"error":"INSUFFICIENT_FUNDS"}]}\n'
+        '{"rows":[{"row":"1","tx_id":"t1","from":"acct1","to":"acct2","amount":"200","status":"COMMITTED_OK","index":"3","time":"2023-11-14T22:13:23.000000000Z"},{"row":"2","tx_id":"t2","from":"acct2","to":"acct1","amount":"9900","status":"COMMITTED_INSUFFICIENT_FUNDS","index":"3","time":"2023-11-14T22:13:23.000000000Z","error":"INSUFFICIENT_FUNDS"}]}\n'
     )
     assert ran.err == ""
 
@@ -252,7 +249,8 @@ def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_
     assert ran.exit is Exit.OUTCOME_UNKNOWN
     assert outcomes(ran.lines) == [("committed", CHUNK_ROWS), ("OUTCOME_UNKNOWN", CHUNK_ROWS), ("NOT_SENT", 1)]
     assert ran.err == (
-        "2001 rows: 1000 committed, 1000 outcome unknown, 1 not sent (send the same file again: no row takes effect twice)\n"
+        "2001 rows: 1000 committed, 1000 outcome unknown, 1 not sent (send the same file again: "
+        "no row takes effect twice)\n"
     )
     assert ask("batch - --format csv", stdin=file.replace(b"acct1", b"rich")).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "2001"

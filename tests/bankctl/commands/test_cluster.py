@@ -449,9 +449,12 @@ def test_plain_text_and_callers_without_tokens_are_reported(cluster):
     ran = ask(cluster, "cluster health")
     assert ran.exit is Exit.OK
     assert [line for line in ran.lines if line.split()[1] in ("plain", "tls", "auth")] == [
-        "warn  plain     n1, n2 take plain text from other machines (listen.allow_remote_plaintext): it can be read and changed on its way",
-        "ok    tls       connections in plain text: n1 with n2, n3, 1 client; n2 with 2 clients; n3, whose program has no TLS",
-        "warn  auth      n1 lets clients without a token do everything: auth.required counts only after bankctl cluster upgrade",
+        "warn  plain     n1, n2 take plain text from other machines (listen.allow_remote_plaintext): "
+        "it can be read and changed on its way",
+        "ok    tls       connections in plain text: n1 with n2, n3, 1 client; n2 with 2 clients; "
+        "n3, whose program has no TLS",
+        "warn  auth      n1 lets clients without a token do everything: "
+        "auth.required counts only after bankctl cluster upgrade",
     ]
     cluster[1].security = attrs.evolve(ours, auth="off")
     assert "n2 lets clients without a token do everything: auth.tokens is not set" in ask(cluster, "cluster health").out
@@ -476,7 +479,8 @@ def test_plain_text_and_callers_without_tokens_are_reported(cluster):
         (
             "dial",
             [
-                'ok    tls       no connection is in plain text; tls.mode can be "require" (now n1 "dial", n2 "dial", n3 "dial")'
+                'ok    tls       no connection is in plain text; tls.mode can be "require" '
+                '(now n1 "dial", n2 "dial", n3 "dial")'
             ],
         ),
         ("require", ["ok    tls       is required on all nodes that answer"]),

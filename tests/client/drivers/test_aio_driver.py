@@ -1,4 +1,6 @@
-"""What the driver writes without its writer: many reads, and the calls of a server, which finds out that some of its clients have vanished while it passes on answers to others."""
+"""What the driver writes without its writer: many reads, and the calls of a server, which finds out that some of its
+clients have vanished while it passes on answers to others.
+"""
 
 import os
 

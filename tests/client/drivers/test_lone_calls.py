@@ -1,4 +1,6 @@
-"""A lone call of the blocking client is made without the core, and handed over to it when anything unusual happens. The caller does not notice."""
+"""A lone call of the blocking client is made without the core, and handed over to it when anything unusual happens.
+The caller does not notice.
+"""
 
 import signal
 from contextlib import contextmanager

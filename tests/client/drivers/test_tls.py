@@ -1,4 +1,6 @@
-"""Clients that speak TLS, in each of the three ways, with a server that uses the ssl module's own sockets (tests/FAULTS.md, X01)."""
+"""Clients that speak TLS, in each of the three ways, with a server that uses the ssl module's own sockets
+(tests/FAULTS.md, X01).
+"""
 
 import subprocess
 import sys

@@ -3,7 +3,8 @@
 `n3@4` is member n3 with incarnation 4. Commands:
 
     mesh 3 [option=value ...]    start n1 to n3 and let them find each other; any integer of MeshOptions, lifeguard=0
-    start n4 [directory_id=9] [address=host:1]     start a process with the seed n1; it replaces a process at the same address
+    start n4 [directory_id=9] [address=host:1]     start a process with the seed n1; it replaces a process at the
+                                                   same address
     crash n2     leave n2        pause n2      resume n2
     move n2 host:2               change the address of n2
     cut n1->n2   split n1,n2 n3  heal
@@ -64,7 +65,8 @@ class GossipTranscript(Transcript):
         def show_message(address, envelope):
             if not name or address == address_of(name):
                 self.output.append(
-                    f"{show_address(address)}->{envelope.to or envelope.address} {show_gossip_message(envelope.message)}"
+                    f"{show_address(address)}->{envelope.to or envelope.address} "
+                    f"{show_gossip_message(envelope.message)}"
                 )
 
         self.cluster.on_send = show_message

@@ -1,7 +1,7 @@
 """The bank, written to be checked by eye: one dict of balances, two of answers, one command at a time.
 
-It knows nothing of columns, numbers, batches or digests, and checks ids and amounts by rules of its own. The real ledger
-must agree with it on every answer and every balance.
+It knows nothing of columns, numbers, batches or digests, and checks ids and amounts by rules of its own. The real
+ledger must agree with it on every answer and every balance.
 """
 
 import unicodedata

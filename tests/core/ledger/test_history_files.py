@@ -76,7 +76,9 @@ class Traffic:
 
 @attrs.define(eq=False)
 class RepeatedTraffic(Traffic):
-    """Besides, whole batches are sent again, some transfers are returned in many parts, and accounts are opened again."""
+    """Besides, whole batches are sent again, some transfers are returned in many parts,
+    and accounts are opened again.
+    """
 
     batches: list = attrs.field(factory=list)
 
@@ -113,7 +115,8 @@ def restored(filed, blocks):
 def compare(files, seed, entries=60):
     """Give the same entries to a ledger with these files and to one without, and ask both the same questions.
 
-    Whenever the first one waits for its files, transfers leave the memory, further files are written, and another question is answered.
+    Whenever the first one waits for its files, transfers leave the memory, further files are written,
+    and another question is answered.
     """
     random = Random(seed)
     plain, filed, traffic = Bank(), Bank(FiledLedger(files=files)), RepeatedTraffic(random)

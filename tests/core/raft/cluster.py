@@ -95,7 +95,9 @@ class Disk:
         self.snapshot, self.covered = snapshot, list(covered)
 
     def forget(self, count):
-        """Keep the first `count` entries alone, without a trace of the others; fewer than the snapshot's: without it."""
+        """Keep the first `count` entries alone, without a trace of the others; fewer than the snapshot's:
+        without it.
+        """
         self.reopen()
         del self.written[count:]
         if self.snapshot is not None and count < self.snapshot.index:

@@ -127,7 +127,9 @@ def test_removal_reported_by_a_node_that_lags_behind_is_ignored():
 
 
 def test_configuration_of_an_old_leader_keeps_the_version():
-    """n3 went back to its old program before it knew that the raise was committed, and led once more. It writes no version."""
+    """n3 went back to its old program before it knew that the raise was committed, and led once more.
+    It writes no version.
+    """
     raft = node()
     learning = Configuration(THREE.voters, learners=frozenset({N2}))
     raft.step(append(N3, 1, (0, 0), (config(1, Configuration(THREE.voters, version=2)), config(2, learning)), commit=2))

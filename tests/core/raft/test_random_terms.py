@@ -1,10 +1,10 @@
 """Many short terms against the invariants: each leader is lost in the middle of its work.
 
-A random group of nodes, cut off from the others, elects one of its members. That one proposes an entry or changes the members. A few
-messages and writes later all nodes restart. So each leader finds what several others left on a few nodes, and continues or
-replaces it. Only some orders of such terms show a majority that has an entry of an older term and may still lose it (paper,
-figure 8), or two groups that use different configurations. In runs in which leaders last they hardly ever occur. `cluster.Judge`
-checks every step. Repeat one run:
+A random group of nodes, cut off from the others, elects one of its members. That one proposes an entry or changes the
+members. A few messages and writes later all nodes restart. So each leader finds what several others left on a few
+nodes, and continues or replaces it. Only some orders of such terms show a majority that has an entry of an older term
+and may still lose it (paper, figure 8), or two groups that use different configurations. In runs in which leaders last
+they hardly ever occur. `cluster.Judge` checks every step. Repeat one run:
 
     pytest tests/core/raft/test_random_terms.py -k "seed-17"
 """
@@ -29,7 +29,9 @@ each_seed = pytest.mark.parametrize("seed", [0, 1, *long(range(2, 40))], ids=lam
 
 
 def elect(cluster, group):
-    """Restart all nodes, and let a group vote on its first member. Return whether that one leads: its log may be too short."""
+    """Restart all nodes, and let a group vote on its first member. Return whether that one leads:
+    its log may be too short.
+    """
     for name in cluster.disks:
         cluster.crash(name)
         cluster.start(name)

@@ -14,7 +14,9 @@ def snapshot_at(raft, index):
 
 
 def leader_that_sends_a_snapshot():
-    """n1 leads with n3's help, has dropped its log up to index 3, and sends n2, which has nothing, a snapshot of that."""
+    """n1 leads with n3's help, has dropped its log up to index 3, and sends n2, which has nothing,
+    a snapshot of that.
+    """
     raft = leader()
     propose(raft, b"x", b"x")
     finish_writes(raft)

@@ -2,7 +2,8 @@
 
 Notation: node@term, index@term. Commands:
 
-    cluster 3 [option=value ...]    nodes n1 to n3; append_bytes_max, inflight_messages_max; joining=2: n4 and n5 are up, too
+    cluster 3 [option=value ...]    nodes n1 to n3; append_bytes_max, inflight_messages_max; joining=2:
+                                    n4 and n5 are up, too
     log n1 TERM t1 t2 ...           restart n1 in TERM with entries of these terms on its disk
     tick n1 [count]                 let time pass at one node
     campaign n1                     let time pass at n1 until it asks for votes

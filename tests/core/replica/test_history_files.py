@@ -1,4 +1,6 @@
-"""A replica whose oldest transfers are in history files: an entry that needs them waits, and everything else goes on."""
+"""A replica whose oldest transfers are in history files: an entry that needs them waits,
+and everything else goes on.
+"""
 
 import pytest
 

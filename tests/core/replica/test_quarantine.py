@@ -217,7 +217,9 @@ def test_digest_notice_is_no_sign_of_life_and_changes_no_term():
 
 
 class Chaos:
-    """A group under a random schedule: messages lost, doubled and overtaken, writes late, nodes cut off and restarted."""
+    """A group under a random schedule: messages lost, doubled and overtaken, writes late,
+    nodes cut off and restarted.
+    """
 
     def __init__(self, names, seed):
         self.group = funded(names)

@@ -10,7 +10,9 @@ from bankd.core.replica.snapshot_policy import SnapshotPolicy
 
 
 def snapshot_indexes(policy, sizes, begun_at=0):
-    """The indexes at which a node comes to one that begins with the state after entry `begun_at`, counting as it goes."""
+    """The indexes at which a node comes to one that begins with the state after entry `begun_at`,
+    counting as it goes.
+    """
     sums, reached = [0, *accumulate(sizes)], []
     left = policy.distance_to_next(begun_at, sums[begun_at])
     for index in range(begun_at + 1, len(sums)):

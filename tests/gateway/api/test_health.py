@@ -82,9 +82,8 @@ async def test_other_work_goes_on_while_many_watchers_are_told():
         nursery.start_soon(work)
         await health.set_serving(True)
         nursery.cancel_scope.cancel()
-    assert (
-        max(after - before for before, after in pairwise([0, *told])) <= 2 * TOLD_AT_ONCE
-    )  # trio varies whose turn is first
+    # trio varies whose turn is first.
+    assert max(after - before for before, after in pairwise([0, *told])) <= 2 * TOLD_AT_ONCE
     client.take()
     assert {bytes(answer.data[-1:]) for answer in client.answers.values()} == {bytes([SERVING])}
 

@@ -1,4 +1,6 @@
-"""The handlers' own promises: which calls there are, how many may wait together, and what a bug in one of them costs."""
+"""The handlers' own promises: which calls there are, how many may wait together,
+and what a bug in one of them costs.
+"""
 
 import logging
 

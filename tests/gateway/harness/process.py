@@ -10,8 +10,8 @@ import grpc
 
 from bankd.demo.local_cluster import free_ports
 
-# Against a process that hangs. Starting takes a third of a second of work: on a machine busy with other things, and with
-# the tests niced, that was seen to take more than 30.
+# Against a process that hangs. Starting takes a third of a second of work: on a machine busy with other things, and
+# with the tests niced, that was seen to take more than 30.
 START_SECONDS_MAX = 120
 EXIT_SECONDS_MAX = 120
 

@@ -8,8 +8,8 @@ What TCP does, and so do these:
   repaired, and reports nothing; new connections wait too, until the dialling side gives up;
 - what the reader has not taken counts against WINDOW_BYTES, beyond which the sender waits;
 - the kernel accepts connections, and takes bytes in, for a process that stands still;
-- a process that ends has its ends closed by the kernel, unless its machine lost power: then the other side is not told, and
-  what arrives is answered with a reset once the machine is back.
+- a process that ends has its ends closed by the kernel, unless its machine lost power: then the other side is not told,
+  and what arrives is answered with a reset once the machine is back.
 """
 
 from collections import Counter, deque

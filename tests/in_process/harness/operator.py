@@ -1,7 +1,8 @@
-"""Somebody who changes the members all the time, whatever else goes wrong: one change after the other, drawn from a stream.
+"""Somebody who changes the members all the time, whatever else goes wrong: one change after the other,
+drawn from a stream.
 
-Nodes come, go, take the place of others, and come back with an empty disk. What is refused, or takes too long, is left half done,
-and the next change meets that. No second disk is emptied before the first node votes again.
+Nodes come, go, take the place of others, and come back with an empty disk. What is refused, or takes too long, is left
+half done, and the next change meets that. No second disk is emptied before the first node votes again.
 """
 
 from collections.abc import Awaitable, Callable
@@ -53,7 +54,9 @@ class Operator:
             await kind(now)
 
     async def settle(self):
-        """All is mended: finish what is half done, and tell the world who is a member, of whom something is expected."""
+        """All is mended: finish what is half done, and tell the world who is a member,
+        of whom something is expected.
+        """
         with trio.fail_after(SETTLED_S):
             while self._wiped is not None:
                 await self._bring_back(None)
@@ -83,7 +86,9 @@ class Operator:
         await self._try(lambda admin: admin.replace_node(old, new, timeout_s=TRY_S))
 
     async def _wipe(self, now):
-        """A disk is lost. Who the node was, the others must know: until the first change is done, they may have forgotten it."""
+        """A disk is lost. Who the node was, the others must know: until the first change is done,
+        they may have forgotten it.
+        """
         name = self._leaving(now)
         if name not in dict(now.directory_ids):
             return

@@ -52,8 +52,9 @@ AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
 
 @attrs.frozen
 class Settings:
-    """What a world is like. `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`: the newest cluster
-    version that the nodes' programs read."""
+    """What a world is like. `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`:
+    the newest cluster version that the nodes' programs read.
+    """
 
     seed: int = 0
     nodes: int = 3
@@ -92,8 +93,9 @@ class World:
     # Nodes
 
     async def start(self, *node_ids):
-        """Start these nodes, or all of them; return when they serve or have ended. Those that join are not waited for: they may
-        have to wait for the others."""
+        """Start these nodes, or all of them; return when they serve or have ended. Those that join are not waited for:
+        they may have to wait for the others.
+        """
         for node_id in node_ids or self.node_ids:
             host = self.hosts[NodeId(node_id)]
             if host.config.cluster.join:
@@ -119,7 +121,9 @@ class World:
         return host
 
     async def start_double(self, original, files):
-        """Start another process of that name, with these files, on a machine of its own; return when it serves or has ended."""
+        """Start another process of that name, with these files, on a machine of its own;
+        return when it serves or has ended.
+        """
         address, config = f"copy-of-{original}:1", self.hosts[original].config
         listen = attrs.evolve(config.listen, address=address, advertise=address)
         cluster = attrs.evolve(config.cluster, bootstrap={**config.cluster.bootstrap, original: address})
@@ -195,7 +199,9 @@ class World:
         return Caller(await self.network.connect(address_of(node_id), process=self._outsider))
 
     def make_client(self, *endpoints, retry=PATIENT, max_in_flight=IN_FLIGHT_MAX):
-        """A client of the product that knows these nodes, or all; its calls make history. To be opened by the caller."""
+        """A client of the product that knows these nodes, or all; its calls make history.
+        To be opened by the caller.
+        """
         hosts = {**self.hosts, **self.joiners}
         addresses = [hosts[node_id].config.listen.address for node_id in endpoints or self.node_ids]
         number = len(self.clients) + 1

@@ -40,9 +40,8 @@ async def encrypted_pair(certificates):
             for stream in pair:
                 nursery.start_soon(stream.do_handshake, do_now)
             await wait_all_tasks_blocked()
-            await theirs.send_all(
-                dialing.send()
-            )  # the end of the handshake, which otherwise leaves with the first data
+            # The end of the handshake, which otherwise leaves with the first data.
+            await theirs.send_all(dialing.send())
         yield pair
 
 

@@ -1,9 +1,9 @@
 """Clients that move money all the time, in a thread of their own, while a test breaks things.
 
-Most calls are single transfers, some are batches, some read a balance or ask for the outcome of an earlier transfer. The clients follow the
-leader, so each node has a watcher besides, which reads from this node alone: only there would a node show that it serves old data. What each
-task does is drawn from the seed; when it happens is not. Each waits a little between its calls, so the number of calls under way at a
-fault does not depend on how busy the machine was.
+Most calls are single transfers, some are batches, some read a balance or ask for the outcome of an earlier transfer.
+The clients follow the leader, so each node has a watcher besides, which reads from this node alone: only there would a
+node show that it serves old data. What each task does is drawn from the seed; when it happens is not. Each waits a
+little between its calls, so the number of calls under way at a fault does not depend on how busy the machine was.
 
 A run under faults proves nothing if hardly anything was going on. So tests wait for answers, not for times.
 """
@@ -111,7 +111,9 @@ class Load:
                 nursery.start_soon(self._move_and_look, client, f"{self._seed}-{number}-{task}")
 
     async def _move_and_look(self, client, name):
-        """A request that moves money is sent under the same ids until its outcome is known, with reads between the tries."""
+        """A request that moves money is sent under the same ids until its outcome is known,
+        with reads between the tries.
+        """
         rng = random.Random(name)
         made, rows = 0, {}
         while rows or not self._stopping:

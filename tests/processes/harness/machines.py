@@ -1,6 +1,7 @@
 """Three machines and the reader's own, for pages that tell what to type where.
 
-Each has a home and a network of its own, the same disk and the same programs. `ssh` is a stand-in that runs a command on one of the three.
+Each has a home and a network of its own, the same disk and the same programs. `ssh` is a stand-in that runs a command
+on one of the three.
 """
 
 import os

@@ -42,7 +42,8 @@ def judge(cluster, load):
 def check_transfers(client, history):
     """Every acknowledged transfer took effect as acknowledged, once, and no other did.
 
-    Each is sent again: the answer must be the first one, of the same log entry. One that was lost would get another entry.
+    Each is sent again: the answer must be the first one, of the same log entry. One that was lost would get
+    another entry.
     """
     requests, acknowledged = [], []
     for record in history:

@@ -1,7 +1,8 @@
-"""`bankd sim` as a real program with a planted bug: its exit code and its files do not depend on who reads stdout, and the page quotes it.
+"""`bankd sim` as a real program with a planted bug: its exit code and its files do not depend on who reads stdout,
+and the page quotes it.
 
-After a change that is meant to change the output: SIMULATOR_PAGE_REWRITE=1 pytest tests/simulator/campaign/test_output.py, and read the
-diff, because docs/testing.md walks through the report in words.
+After a change that is meant to change the output: SIMULATOR_PAGE_REWRITE=1 pytest
+tests/simulator/campaign/test_output.py, and read the diff, because docs/testing.md walks through the report in words.
 """
 
 import os

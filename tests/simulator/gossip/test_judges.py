@@ -86,7 +86,9 @@ def test_another_node_with_the_name_of_a_healthy_member_is_found(court: Court) -
 
 
 def test_the_earlier_node_of_a_name_may_be_marked_dead(court: Court) -> None:
-    """A member that was suspended while another one was emptied and started again has not marked the old one dead yet."""
+    """A member that was suspended while another one was emptied and started again has not marked the old one
+    dead yet.
+    """
     wiped = attrs.evolve(court.claim(n(2)), directory_id=DirectoryId(7))
     court.judge._incarnations[n(2), DirectoryId(7)] = 3
     court.believe(n(1), CALM_S, attrs.evolve(wiped, state=SUSPECT))

@@ -1,4 +1,6 @@
-"""Seeds of gossip clusters, the same ones each time (`make campaign MESH=1` draws others). A seed is always the same run."""
+"""Seeds of gossip clusters, the same ones each time (`make campaign MESH=1` draws others).
+A seed is always the same run.
+"""
 
 import sys
 

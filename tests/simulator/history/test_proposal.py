@@ -1,4 +1,6 @@
-"""Histories of many clients on few accounts, with writes of unknown outcome, are decided from what later answers show."""
+"""Histories of many clients on few accounts, with writes of unknown outcome, are decided from what later
+answers show.
+"""
 
 import gzip
 from pathlib import Path

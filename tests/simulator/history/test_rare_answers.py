@@ -1,4 +1,6 @@
-"""Answers that few histories hold: malformed rows, limits of numbers, missing indexes, outcomes read early, rows of shared ids."""
+"""Answers that few histories hold: malformed rows, limits of numbers, missing indexes, outcomes read early,
+rows of shared ids.
+"""
 
 import pytest
 

@@ -1,4 +1,6 @@
-"""History files in a simulated cluster: written with snapshots, read again for old transfers, and the same everywhere."""
+"""History files in a simulated cluster: written with snapshots, read again for old transfers,
+and the same everywhere.
+"""
 
 from collections.abc import Callable
 

@@ -30,7 +30,9 @@ class Aimed(Stream):
 
 
 def rotten(*rots: str, seed: int, faults: tuple[Fault, ...] = ()) -> Snapshots:
-    """n2 is killed at 5 s, 7 s and so on, each time for a second, and bits flip in files with the next of these names."""
+    """n2 is killed at 5 s, 7 s and so on, each time for a second, and bits flip in files with the next of
+    these names.
+    """
     sound = attrs.evolve(busy(*faults), seed=seed)
     known = tuple(Rot((5 + 2 * number) * S, S, N2) for number in range(len(rots)))
 

@@ -1,4 +1,6 @@
-"""Seeds of clusters under faults, the same ones each time (`make campaign` draws others), and the promise that a seed is all there is to a run."""
+"""Seeds of clusters under faults, the same ones each time (`make campaign` draws others), and the promise that a seed
+is all there is to a run.
+"""
 
 import json
 import os

@@ -37,9 +37,8 @@ class Snapshots(Notes):
     def __init__(self) -> None:
         super().__init__()
         self.happened: list[tuple[int, NodeId, str, LogIndex]] = []
-        self.sent: list[
-            tuple[NodeId, NodeId, LogIndex, int]
-        ] = []  # each part: its sender, its receiver, the snapshot, its offset
+        # Each part: its sender, its receiver, the snapshot, its offset.
+        self.sent: list[tuple[NodeId, NodeId, LogIndex, int]] = []
 
     def turned(self, now_ns: int, node: NodeId, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
         super().turned(now_ns, node, replica, events, effects)

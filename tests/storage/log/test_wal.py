@@ -152,7 +152,9 @@ class FillingDisk(SimDisk):
 
 @pytest.mark.parametrize("steps_at_once", [1, 100])
 def test_filling_at_any_moment_never_touches_a_segment_in_use(steps_at_once):
-    """The filling thread runs at the same time as everything else, a roll included, and its requests may come late or twice."""
+    """The filling thread runs at the same time as everything else, a roll included, and its requests may come late
+    or twice.
+    """
     for begin_after in range(60):
         disk = FillingDisk(Stream(7, "disk"))
         wal = open_new(disk)

@@ -117,7 +117,8 @@ def test_bytes_of_header_and_footer_are_those_of_version_2():
         "05000000000000000000000000000000" "6e31206e32206e33" "4c6325d7"  # digest, configuration, CRC
     )  # fmt: skip
     assert encode_footer(Footer(3, 1000, 700, bytes(range(16)))).hex() == (
-        "534e4150454e440a" "0300000000000000" "e803000000000000" "bc02000000000000"  # magic, chunks, content, file bytes
+        # Magic, chunks, content, file bytes.
+        "534e4150454e440a" "0300000000000000" "e803000000000000" "bc02000000000000"
         "000102030405060708090a0b0c0d0e0f" "3e3b8c18"  # content id, CRC
     )  # fmt: skip
 

@@ -1,4 +1,6 @@
-"""The store keeps the newest two snapshots, reports damaged ones, and removes unfinished ones; also on failing disks."""
+"""The store keeps the newest two snapshots, reports damaged ones, and removes unfinished ones;
+also on failing disks.
+"""
 
 import pytest
 

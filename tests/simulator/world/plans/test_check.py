@@ -28,7 +28,8 @@ from tests.simulator.world.plans.test_text import EVERY_LINE
     ("failing-disk n2 fsync_dir", "failing-disk n2 fsync_dri", "failing-disk at 5s: there is no operation 'fsync_dri'"),
     ("taken=2.5s", "taken=6s", "older-copy at 4s: the copy is taken before it is put back"),
     ("move tx-17 a1 a2 500", "move", "client 2 at 0.3s: a move of no rows"),
-    ("move tx-17 a1 a2 500", "move tx-17 a1 a2 9223372036854775808", "client 2 at 0.3s: an amount that is no 64-bit number"),
+    ("move tx-17 a1 a2 500", "move tx-17 a1 a2 9223372036854775808",
+     "client 2 at 0.3s: an amount that is no 64-bit number"),
     ("at 7s client", "at 41s client", "client 1 at 41s: it never calls, the calls end at 40s"),
     ("stays-down n3", "stays-down n2 n3", "stays-down: less than half of the 3 first members, not 2"),
 ])  # fmt: skip

@@ -45,7 +45,8 @@ LARGE = Plan(
     network=NetworkOdds(delay_ns_min=1_000, delay_ns_max=400_000, loss_ppm_max=50_000),
     disk=DiskOdds(slow_sync_ppm=100),
     traits=tuple(NodeTraits(drift_ppm=50, wall_offset_ns=-S, turn_ns=1_000) for _ in N),
-    faults=tuple(fault for number in range(1, 25) for fault in (crash(number), cut(number), Freeze(number * S, S, N[0]))),
+    faults=tuple(fault for number in range(1, 25) for fault in (crash(number), cut(number),
+     Freeze(number * S, S, N[0]))),
     operations=tuple(move(number) for number in range(200)),
     stays_down=frozenset(N[3:]),
 )  # fmt: skip

@@ -203,7 +203,8 @@ WRONG = [
     ("at 1s client 1 open a1", "the words of the call are: open ACCOUNT BALANCE [REQUEST-ID]"),
     (
         "at 1s client 1 move t a b",
-        "the words of the call are: move TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID], and so on for each row",
+        "the words of the call are: move TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID], "
+        "and so on for each row",
     ),
     (
         "at 1s client 1 move t a b 5 memo=x memo=y",
