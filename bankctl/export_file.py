@@ -42,6 +42,12 @@ class Lines:
         """Of every line, as far as they are known."""
         return b"" if self.is_csv else b'{"position":"'
 
+    def as_in(self, stream: BinaryIO, columns_min: int) -> "Lines":
+        """Return the lines of an existing file. A CSV file keeps its columns if the program has added more since."""
+        first_line = stream.readline(LINE_BYTES_MAX)
+        earlier = [Lines(self.columns[:count], self.is_csv) for count in range(columns_min, len(self.columns))]
+        return next((lines for lines in earlier if self.is_csv and lines.head == first_line), self)
+
     def encode(self, rows: Iterable[Row]) -> bytes:
         if self.is_csv:
             return _csv_lines([to_csv(self.columns, row) for row in rows])

@@ -10,8 +10,9 @@ from typing import Final
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
-from bankctl.printing.columns import Kind
+from bankctl.printing.columns import Kind, Row
 from bankd.client import Transfer
+from bankd.core.columns import values_of
 from bankd.errors import BankError
 from bankd.types import TransferStatus
 from bankd.units import format_money
@@ -78,3 +79,23 @@ def outcome(done: Transfer, missing: tuple[str, ...] = ()) -> str:
         case _:
             cause = ""
     return f"{WORDS[done.status]}{cause}"
+
+
+def row_of(transfer: Transfer) -> Row:
+    """Return the values of a transfer by column. Each command prints those of its own columns."""
+    is_recorded = transfer.status is not TransferStatus.UNKNOWN
+    return {
+        "tx_id": transfer.tx_id,
+        "from": transfer.source,
+        "to": transfer.target,
+        "amount": transfer.amount,
+        "status": transfer.status.name,
+        "index": transfer.index if is_recorded else None,
+        "time": transfer.time_ns if is_recorded else None,
+        "available": transfer.available,
+        "balance": transfer.balance,
+        "missing": ",".join(transfer.missing) or None,
+        "reversed": transfer.reversed or None,
+        "reversals": ",".join(transfer.reversals) or None,
+        **values_of(transfer),
+    }

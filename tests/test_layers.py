@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 
-VALUES = frozenset({"types", "errors", "json_result", "status", "address", "units", "core.versions"})
+VALUES = frozenset({"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.versions"})
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset(),
@@ -23,7 +23,8 @@ MAY_IMPORT = {
     "errors": frozenset({"json_result"}),
     "status": frozenset({"json_result", "types"}),
     "cluster_view": VALUES,
-    "core.versions": frozenset(),
+    "core.columns": frozenset({"types"}),
+    "core.versions": frozenset({"core.columns"}),
     "core.ledger": VALUES,
     "core.raft": VALUES,
     "core.gossip": VALUES,
@@ -144,6 +145,7 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
+    | {"core.columns"}
     | CORE
 )
 PURE_MODULES = frozenset({

@@ -34,10 +34,11 @@ from typing import Any, Final, Protocol
 import attrs
 
 from bankctl.batch.layout import tidy
-from bankctl.batch.payment import TEXTS, Payment
+from bankctl.batch.payment import Payment
 from bankctl.batch.reader import BatchInvalid, Fault
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer, TransferRequest
+from bankd.core.columns import BY_NAME, values_of
 from bankd.types import TransferStatus
 
 HASH_DIGITS: Final = 32  # 128 bits: no two files meet
@@ -80,10 +81,10 @@ def requests_for(payments: Sequence[Payment], content: bytes, run: str | None, l
             target = typed.target if typed.target in names else target
             if typed.tx_id or old_prefix:
                 old_ids.setdefault(place, []).append(typed.tx_id or tx_id)
-        reverses = originals.get(payment.reverses, payment.reverses)
-        requests.append(
-            TransferRequest(source, target, payment.amount, tx_id, payment.memo, payment.reference, reverses)
-        )
+        optional = payment.optional
+        if payment.reverses in originals:
+            optional = {**optional, "reverses": originals[payment.reverses]}
+        requests.append(TransferRequest(source, target, payment.amount, tx_id, **optional))
     firsts = recorded_under(old_ids, payments, requests, ledger) | recorded_with_space(former, ledger)
     for place, first in firsts.items():
         new_id = payments[place].tx_id or own_ids[place]
@@ -139,10 +140,9 @@ def again(payment: Payment, request: TransferRequest, first: Transfer, new_id: s
     misnamed = (first.source, first.target) != (request.source, request.target)
     if first.status is TransferStatus.COMMITTED_INVALID_ACCOUNT and misnamed and new_id != first.tx_id:
         return attrs.evolve(request, tx_id=new_id)
-    texts = texts_of(request)
-    if payment.former is not None and texts_of(first) == texts_of(payment.former):
-        texts = texts_of(first)
-    return TransferRequest(first.source, first.target, first.amount, first.tx_id, *texts)
+    is_former = payment.former is not None and values_of(first) == payment.former.optional
+    optional = values_of(first if is_former else request)
+    return TransferRequest(first.source, first.target, first.amount, first.tx_id, **optional)
 
 
 def is_same_payment(payment: Payment, request: TransferRequest, first: Transfer) -> bool:
@@ -150,10 +150,6 @@ def is_same_payment(payment: Payment, request: TransferRequest, first: Transfer)
     readings = (payment, payment.typed or payment, payment.former or payment, request)
     accounts = {(tidy(row.source), tidy(row.target)) for row in readings}
     return first.amount == payment.amount and (tidy(first.source), tidy(first.target)) in accounts
-
-
-def texts_of(row: Payment | Transfer | TransferRequest) -> tuple[str, str, str]:
-    return row.memo, row.reference, row.reverses
 
 
 def former_payments(payments: Sequence[Payment]) -> list[Payment]:
@@ -240,21 +236,26 @@ def ids_in_any_spelling(payments: Sequence[Payment], run: str | None, ledger: Le
 def spellings(payments: Sequence[Payment]) -> Iterator[list[Payment]]:
     """Yield the payments in the former reading of a file without apostrophes, and of one with all of them."""
 
+    def mark(value: Any) -> Any:
+        return from_spreadsheet(for_spreadsheet(value), formerly=True) if isinstance(value, str) else value
+
     def marked(row: Payment) -> Payment:
-        texts: dict[str, Any] = {
-            name: from_spreadsheet(for_spreadsheet(getattr(row, name)), formerly=True) for name in ("tx_id", *TEXTS)
-        }
-        return attrs.evolve(row, **texts)
+        if not has_at_sign("".join([row.tx_id, *map(str, row.optional.values())])):
+            return row
+        optional = {name: mark(value) for name, value in row.optional.items()}
+        return attrs.evolve(row, tx_id=mark(row.tx_id), optional=optional)
 
     yield list(payments)
-    yield [marked(row) if has_at_sign(row.tx_id + row.memo + row.reference + row.reverses) else row for row in payments]
+    yield list(map(marked, payments))
 
 
 def ids_from_payments(payments: Sequence[Payment], run: str | None) -> list[str]:
-    """An id for each payment, whether it needs one or not. No control character can be in a name, so none splits one."""
+    """Return an id for each payment, whether it needs one or not. No value contains the NUL that separates them."""
+    # Empty columns at the end are left out, so that a file keeps its ids when the table of columns grows.
     texts = [
-        f"\0{row.memo}\0{row.reference}\0{row.reverses}".rstrip("\0") for row in payments
-    ]  # files without them keep their ids
+        "".join([f"\0{row.optional.get(name, '')}" for name in BY_NAME]).rstrip("\0") if row.optional else ""
+        for row in payments
+    ]
     lines = [
         f"{row.source}\0{row.target}\0{row.amount}\0{row.tx_id}{text}\n"
         for row, text in zip(payments, texts, strict=True)
@@ -281,10 +282,10 @@ def refuse_forgotten_texts(payments: Sequence[Payment], run: str | None, ledger:
     first = next((place for place, row in enumerate(payments) if not row.tx_id), None)
     if first is None:
         return
-    present = [name for name in TEXTS if any(getattr(row, name) for row in payments)]
+    present = [name for name in BY_NAME if any(name in row.optional for row in payments)]
     for ignored in chain.from_iterable(combinations(present, count) for count in range(1, len(present) + 1)):
-        without: dict[str, Any] = dict.fromkeys(ignored, "")
-        former = [attrs.evolve(row, **without) for row in payments]
+        kept = [{name: row.optional[name] for name in row.optional.keys() - ignored} for row in payments]
+        former = [attrs.evolve(row, optional=optional) for row, optional in zip(payments, kept, strict=True)]
         former_ids = ids_from_payments(former, run)
         if ledger.transfers([former_ids[first]]):
             columns = ",".join(ignored)

@@ -9,11 +9,11 @@ from typing import Final
 import attrs
 
 from bankctl.batch.layout import Layout
-from bankd.core.ledger.validation import validate_account_id, validate_memo, validate_reference, validate_tx_id
+from bankd.core.columns import BY_NAME, NO_VALUES, Values
+from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 
 REQUIRED: Final = ("from", "to", "amount")
-TEXTS: Final = ("memo", "reference", "reverses")  # columns that 0.1.0 did not know
-COLUMNS: Final = (*REQUIRED, "tx_id", *TEXTS)
+COLUMNS: Final = (*REQUIRED, "tx_id", *BY_NAME)
 PAYMENTS: Final = Layout(COLUMNS, REQUIRED, "amount", "a payment")
 # What `bankctl export`, `watch` and `history` write: what became of each row, and then what batches do not need.
 RECORDED: Final = Layout(
@@ -45,11 +45,14 @@ class Payment:
     amount: int
     tx_id: str  # empty: the file names none
     typed: Typed | None
-    memo: str = ""
-    reference: str = ""
-    reverses: str = ""  # the id of the transfer whose money this one returns
+    optional: Values = NO_VALUES
     is_recorded: bool = False  # the row is a transfer that a bank has made, as `bankctl export` writes it
     former: "Payment | None" = None  # the same row in the former reading (`reading`)
+
+    @property
+    def reverses(self) -> str:
+        """The id of the transfer whose money this payment returns, or "" if it is no reversal."""
+        return str(self.optional.get("reverses", ""))
 
 
 def fault_of(payment: Payment) -> str | None:
@@ -61,10 +64,7 @@ def fault_of(payment: Payment) -> str | None:
             return f"{column}: {refusal.message}"
     if payment.tx_id and (refusal := validate_tx_id(payment.tx_id)):
         return f"tx_id: {refusal.message}"
-    if refusal := validate_memo(payment.memo):
-        return f"memo: {refusal.message}"
-    if refusal := validate_reference(payment.reference):
-        return f"reference: {refusal.message}"
-    if payment.reverses and (refusal := validate_tx_id(payment.reverses)):
-        return f"reverses: {refusal.message}"
+    for name, value in payment.optional.items():
+        if refusal := validate_tx_id(value) if name == "reverses" else validate_value(BY_NAME[name], value):
+            return f"{name}: {refusal.message}"
     return f"to: {payment.target!r} is also the account that pays" if payment.source == payment.target else None

@@ -22,10 +22,11 @@ import attrs
 from bankctl.batch.csv_file import csv_records, find_header
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, Layout, tidy, to_key
-from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, TEXTS, Payment, Typed, fault_of
+from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, Payment, Typed, fault_of
 from bankctl.batch.reading import Reading
 from bankctl.money import parse_amount
 from bankd.client.core.transfers import columns_of
+from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, Column, Kind
 from bankd.core.ledger.validation import rows_well_formed
 from bankd.textfile import MARKS, NotText, decode
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, TransferStatus
@@ -117,7 +118,7 @@ def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Pay
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout, reading = RECORDED if is_recorded else PAYMENTS, Reading(is_csv, is_exact=is_recorded)
     former = reading.former(text)
-    ignored_texts = {name for name in TEXTS if name in ignored}
+    ignored_texts = {name for name in BY_NAME if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
     for line, cells in records(text, layout, ignored):
@@ -172,7 +173,7 @@ def has_moved_money(cells: Cells) -> bool:
 
 def is_ascii(payment: Payment) -> bool:
     typed = payment.typed or payment
-    return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *[getattr(payment, name) for name in TEXTS])))
+    return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *map(str, payment.optional.values()))))
 
 
 def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Payment:
@@ -183,11 +184,13 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Paymen
     if reading.is_exact:  # its accounts have no second meaning
         source, target = meant[:2]
     typed = None if meant == (source, target, tx_id) else Typed(source, target, tx_id)
-    memo, reference, reverses = [
-        reading.value(to_text(name, "" if cell is None else cell)) for name, cell in zip(TEXTS, cells[4:], strict=True)
-    ]
+    optional = {
+        column.name: value
+        for column, cell in zip(OPTIONAL, cells[4:], strict=True)
+        if cell is not None and (value := to_value(column, cell, reading))
+    }
     amount = csv_amount(cells[2]) if reading.is_csv else json_amount(cells[2])
-    return Payment(number, line, *meant[:2], amount, meant[2], typed, memo, reference, reverses, reading.is_exact)
+    return Payment(number, line, *meant[:2], amount, meant[2], typed, optional or NO_VALUES, reading.is_exact)
 
 
 def with_former(payment: Payment, cells: Cells, reading: Reading) -> Payment:
@@ -200,6 +203,15 @@ def with_former(payment: Payment, cells: Cells, reading: Reading) -> Payment:
     except ValueError:  # the file was refused, so nothing of it is on record
         return payment
     return payment if former == payment else attrs.evolve(payment, former=former)
+
+
+def to_value(column: Column, cell: object, reading: Reading) -> str | int:
+    """Return the value in a cell of an optional column. A number may be written as text, as in our own JSON."""
+    if column.kind is not Kind.NUMBER:
+        return reading.value(to_text(column.name, cell))
+    if not re.fullmatch("[0-9]{0,19}", digits := tidy(str(cell))):
+        raise ValueError(f"{column.name}: must be a whole number from 0 to {column.limit}, not {json.dumps(cell)}")
+    return int(digits or 0)
 
 
 def to_text(column: str, cell: object) -> str:
@@ -232,7 +244,7 @@ def check(payments: Sequence[Payment]) -> Iterator[Fault]:
     for begin in range(0, len(payments), CHECKED_ROWS):
         rows = payments[begin : begin + CHECKED_ROWS]
         ids, sources = [row.tx_id or "none" for row in rows], [row.source for row in rows]
-        others = zip(*[(row.target, row.amount, row.memo, row.reference, row.reverses) for row in rows], strict=True)
+        others = zip(*[(row.target, row.amount, row.optional) for row in rows], strict=True)
         columns = columns_of(ids, sources, *others)
         if not rows_well_formed(columns):  # fast, and says no more
             yield from (Fault(row.line, sentence) for row in rows if (sentence := fault_of(row)))

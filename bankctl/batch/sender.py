@@ -11,20 +11,20 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.payment import TEXTS
 from bankctl.batch.tally import IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
-from bankctl.outcomes import STATUS, WORDS, find_missing
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, to_cells
+from bankctl.outcomes import STATUS, WORDS, find_missing, row_of
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, optional_columns, to_cells
 from bankd.client import Transfer, TransferRequest
+from bankd.core.columns import BY_NAME
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
 CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
 CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say: some failovers long
 
-COLUMNS: Final = (
+FIRST_COLUMNS: Final = (
     Column("row", INT),
     Column("tx_id", TEXT, "TX ID"),
     Column("from", TEXT),
@@ -36,10 +36,9 @@ COLUMNS: Final = (
     Column("error", TEXT),
     Column("repeated", YES_NO),  # recorded before, and nothing moved now; absent: it was not
     Column("missing", TEXT),  # accounts that did not exist, with commas between
-    Column("memo", TEXT),
-    Column("reference", TEXT),
-    Column("reverses", TEXT),
+    *optional_columns(TEXT),
 )
+COLUMNS: Final = (*FIRST_COLUMNS, *optional_columns(TEXT, later=True))
 
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 DAY_CHARS: Final = 10  # of a time in RFC 3339
@@ -79,7 +78,7 @@ class Sending:
             for number, transfer in enumerate(done, start + 1):
                 is_repeated = self._is_repeated(transfer)
                 self._count(transfer, is_repeated=is_repeated)
-                yield row_of(number, transfer, missing.get(transfer.tx_id, ()), is_repeated=is_repeated)
+                yield numbered_row(number, transfer, missing.get(transfer.tx_id, ()), is_repeated=is_repeated)
             self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def _send(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
@@ -126,24 +125,10 @@ def unanswered(requests: Sequence[TransferRequest], error: BankError) -> list[Tr
     ]
 
 
-def row_of(number: int, transfer: Transfer, missing: Sequence[str], *, is_repeated: bool) -> Row:
-    recorded = transfer.status is not _UNKNOWN
-    return {
-        "row": number,
-        "tx_id": transfer.tx_id,
-        "from": transfer.source,
-        "to": transfer.target,
-        "amount": transfer.amount,
-        "status": transfer.status.name,
-        "index": transfer.index if recorded else None,
-        "time": transfer.time_ns if recorded else None,
-        "error": transfer.error.reason if transfer.error else None,
-        "repeated": is_repeated or None,
-        "missing": ",".join(missing) or None,
-        "memo": transfer.memo or None,
-        "reference": transfer.reference or None,
-        "reverses": transfer.reverses or None,
-    }
+def numbered_row(number: int, transfer: Transfer, missing: Sequence[str], *, is_repeated: bool) -> Row:
+    error = transfer.error.reason if transfer.error else None
+    own: Row = {"row": number, "error": error, "repeated": is_repeated or None, "missing": ",".join(missing) or None}
+    return {**row_of(transfer), **own}
 
 
 def word_of(transfer: Transfer, *, is_repeated: bool) -> str:
@@ -157,7 +142,7 @@ def word_of(transfer: Transfer, *, is_repeated: bool) -> str:
 
 def line_of(row: Row) -> str:
     cells = dict(zip((column.key for column in COLUMNS), to_cells(COLUMNS, row), strict=True))
-    texts = "".join([f"  {name} {row[name]}" for name in TEXTS if row[name]])
+    texts = "".join([f"  {name} {row[name]}" for name in BY_NAME if name in row])
     outcome = cells["error"] if cells["index"] == "-" else f"{outcome_of(row, cells['time'])}  index {cells['index']}"
     return f"{cells['row']}  {cells['from']} -> {cells['to']}  {cells['amount']}  {outcome}  id {cells['tx_id']}{texts}"
 

@@ -112,7 +112,7 @@ def prepare(context: CommandContext, payments: Sequence[Payment], content: bytes
         failure = Unavailable(NOT_SENT)
     ids = ids_from_payments(former_payments(payments), run)
     requests = [
-        TransferRequest(row.source, row.target, row.amount, row.tx_id or own_id, row.memo, row.reference, row.reverses)
+        TransferRequest(row.source, row.target, row.amount, row.tx_id or own_id, **row.optional)
         for row, own_id in zip(payments, ids, strict=True)
     ]
     return Prepared(requests, 0, failure)

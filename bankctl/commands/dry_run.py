@@ -5,36 +5,32 @@ The ledger's own rules decide, in this process: row after row, so a payment may 
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Final
 
 import attrs
 
-from bankctl.batch.sender import CHUNK_ROWS, COLUMNS, DAY_CHARS, row_of
+from bankctl.batch.sender import CHUNK_ROWS, DAY_CHARS, FIRST_COLUMNS, numbered_row
 from bankctl.batch.tally import SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
 from bankctl.lookups import Lookups
 from bankctl.outcomes import outcome
-from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old, optional_columns
 from bankctl.printing.output import Listing, Record
 from bankd.client import Transfer, TransferRequest
 from bankd.client.dry_run import DryRun
 from bankd.client.results import read_name, rfc3339
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE
+from bankd.core.columns import OPTIONAL
+from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Code, Exit, IdConflict
 from bankd.types import AtLeast, Linearizable, ReadMode, TransferStatus
 from bankd.units import format_money
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
-ROWS: Final = (*COLUMNS, Column("available", MONEY))
+ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *optional_columns(TEXT, later=True))
 MISSED: Final = 20  # one in 500 million, of a forecast: to send the file pays nothing twice
-NEEDED_VERSIONS: Final[Mapping[str, int]] = {
-    "memo": MEMOS_SINCE,
-    "reference": REVERSALS_SINCE,
-    "reverses": REVERSALS_SINCE,
-}
 
 
 @attrs.frozen
@@ -62,9 +58,9 @@ def dry_run(context: CommandContext, requests: Sequence[TransferRequest], as_of:
         for number, transfer in enumerate(results, 1):
             text, kind = words_of(transfer)
             counts[kind] += 1
-            row = row_of(number, transfer, transfer.missing, is_repeated=transfer.repeated)
+            row = numbered_row(number, transfer, transfer.missing, is_repeated=transfer.repeated)
             new = {} if transfer.repeated else {"index": None, "time": None}
-            yield {**row, **new, "available": transfer.available, "words": text}
+            yield {**row, **new, "words": text}
 
     context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of)))
     context.printer.flush()
@@ -82,14 +78,14 @@ def head_of(as_of: AsOf) -> Record:
 
 def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequest]) -> None:
     """Raise CommandFailed if the cluster must be upgraded before it can record these transfers."""
-    used = [field for field in NEEDED_VERSIONS if any(getattr(row, field) for row in requests)]
+    used = [column for column in OPTIONAL if any(getattr(row, column.name) for row in requests)]
     if not used:
         return
     version = context.bank.cluster.node_status(timeout_s=context.left_s()).cluster_version or CLUSTER_VERSION_FIRST
-    for field in used:
-        if version < (needed := NEEDED_VERSIONS[field]):
+    for column in used:
+        if version < column.since:
             reason = "CLUSTER_VERSION_TOO_LOW"
-            message = f"{field} needs cluster version {needed}, and this cluster has version {version}"
+            message = f"{column.name} needs cluster version {column.since}, and this cluster has version {version}"
             failure = Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, HINTS_BY_REASON[reason])
             raise CommandFailed(failure)
 

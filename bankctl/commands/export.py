@@ -18,6 +18,7 @@ from bankd.os_files import sync_file
 from bankd.types import ReadMode
 
 PAGE_ROWS: Final = 1000  # the most that one ListChanges answers
+FIRST_COLUMNS: Final = 15  # every export has at least so many
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 
 
@@ -46,6 +47,7 @@ def export(
 
     try:
         with open_for_export(file) as stream:
+            lines = lines if force else lines.as_in(stream, FIRST_COLUMNS)
             export_file = ExportFile(stream, lines, replace=force)
             source.check(export_file.first_line, lines)  # the last can be the same for both accounts of a transfer
             position = source.check(export_file.last_line, lines) or source.find(since_ns)

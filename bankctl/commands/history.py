@@ -8,9 +8,19 @@ from typing import Final, Unpack
 
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.outcomes import STATUS, WORDS
+from bankctl.outcomes import STATUS, WORDS, row_of
 from bankctl.periods import next_month, period
-from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column, Row, to_the_millisecond
+from bankctl.printing.columns import (
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    TEXT,
+    TIME,
+    Column,
+    Row,
+    optional_columns,
+    to_the_millisecond,
+)
 from bankctl.printing.output import Listing, Record
 from bankd.client import Account, Transfer, TransfersPage
 from bankd.client.bank_operations import Conditions
@@ -27,12 +37,11 @@ HISTORY: Final = (
     Column("amount", MONEY),
     Column("status", STATUS),
     Column("balance", MONEY),  # of the account, after the transfer
-    Column("memo", EXACT_TEXT, aside=True),
-    Column("reference", EXACT_TEXT, aside=True),
-    Column("reverses", EXACT_TEXT, aside=True),
+    *optional_columns(EXACT_TEXT, aside=True),
     Column("index", INT, aside=True),
     Column("available", MONEY, in_table=False),
     Column("missing", TEXT, in_table=False),  # accounts that did not exist, with commas between
+    *optional_columns(EXACT_TEXT, later=True, aside=True),
 )
 STATEMENT: Final = (
     Column("account", EXACT_TEXT, in_table=False),
@@ -46,6 +55,7 @@ STATEMENT: Final = (
     Column("reference", EXACT_TEXT, aside=True),
     Column("reverses", EXACT_TEXT, in_table=False),
     Column("index", INT, in_table=False),
+    *optional_columns(EXACT_TEXT, later=True, aside=True),
 )
 PERIOD: Final = (Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME))
 
@@ -93,24 +103,6 @@ def pages(context: CommandContext, account: str | None, **conditions: Unpack[Con
 def status_word(text: str) -> str:
     """The word for `--status`: `refused: insufficient funds` is `insufficient-funds`."""
     return text.removeprefix("refused: ").replace(" ", "-")
-
-
-def row_of(transfer: Transfer) -> Row:
-    return {
-        "time": transfer.time_ns,
-        "tx_id": transfer.tx_id,
-        "from": transfer.source,
-        "to": transfer.target,
-        "amount": transfer.amount,
-        "status": transfer.status.name,
-        "balance": transfer.balance,
-        "memo": transfer.memo or None,
-        "reference": transfer.reference or None,
-        "reverses": transfer.reverses or None,
-        "index": transfer.index,
-        "available": transfer.available,
-        "missing": ",".join(transfer.missing) or None,
-    }
 
 
 def statement(

@@ -7,10 +7,11 @@ import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure, failure_of
-from bankctl.outcomes import STATUS, find_missing, outcome
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
+from bankctl.outcomes import STATUS, find_missing, outcome, row_of
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, optional_columns, to_the_millisecond
 from bankctl.printing.output import Record
 from bankd.client import Transfer
+from bankd.core.columns import values_of
 from bankd.errors import BankError, Code, Exit, TransferRefused
 from bankd.types import ReadMode, TransferStatus
 from bankd.units import format_money
@@ -26,11 +27,10 @@ COLUMNS: Final = (
     Column("available", MONEY),
     Column("missing", TEXT, in_table=False),  # accounts that were not there, with commas between
     Column("repeated", YES_NO, in_table=False),  # the id was recorded before, and nothing moved now; absent: it was not
-    Column("memo", TEXT),
-    Column("reference", TEXT),
-    Column("reverses", TEXT),  # the transfer whose money this one returned
+    *optional_columns(TEXT),
     Column("reversed", MONEY),  # how much of it was returned since
     Column("reversals", TEXT),  # by these transfers, with commas between
+    *optional_columns(TEXT, later=True),
 )
 
 
@@ -138,31 +138,9 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     return Exit.OK if found.status is TransferStatus.COMMITTED_OK else Exit.REFUSED
 
 
-def row_of(done: Transfer) -> dict[str, str | int | None]:
-    return {
-        "tx_id": done.tx_id,
-        "status": done.status.name,
-        "from": done.source,
-        "to": done.target,
-        "amount": done.amount,
-        "index": done.index or None,
-        "time": done.time_ns or None,
-        "available": done.available,
-        "memo": done.memo or None,
-        "reference": done.reference or None,
-        "reverses": done.reverses or None,
-        "reversed": done.reversed or None,
-        "reversals": ",".join(done.reversals) or None,
-    }
-
-
 def text_of(done: Transfer, missing: tuple[str, ...] = ()) -> str:
     moved = f"{done.source} -> {done.target}  {format_money(done.amount)}"
-    texts = {
-        "memo": done.memo,
-        "reference": done.reference,
-        "reverses": done.reverses,
-        "reversed": f"{format_money(done.reversed)} by {', '.join(done.reversals)}" if done.reversed else "",
-    }
+    returned = f"{format_money(done.reversed)} by {', '.join(done.reversals)}" if done.reversed else ""
+    texts = {**values_of(done), "reversed": returned}
     shown = "".join([f"   {name} {text}" for name, text in texts.items() if text])
     return f"{moved}   {outcome(done, missing)}   index {done.index}   id {done.tx_id}{shown}"

@@ -7,9 +7,19 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.commands.history import row_of
-from bankctl.outcomes import STATUS, outcome
-from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, to_the_millisecond
+from bankctl.outcomes import STATUS, outcome, row_of
+from bankctl.printing.columns import (
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    TEXT,
+    TIME,
+    WORD,
+    Column,
+    Row,
+    optional_columns,
+    to_the_millisecond,
+)
 from bankctl.printing.output import Format, Listing
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
@@ -26,12 +36,11 @@ CHANGES: Final = (
     Column("amount", MONEY),
     Column("status", STATUS),
     Column("balance", MONEY),  # of the account, after the change
-    Column("memo", EXACT_TEXT),
-    Column("reference", EXACT_TEXT),
-    Column("reverses", EXACT_TEXT),
+    *optional_columns(EXACT_TEXT),
     Column("index", INT),
     Column("available", MONEY),
     Column("missing", TEXT),  # accounts that did not exist, with commas between
+    *optional_columns(EXACT_TEXT, later=True),
 )
 
 

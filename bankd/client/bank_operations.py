@@ -211,7 +211,7 @@ class BankOperations(Client, Protocol):
           InsufficientFunds, InvalidAccount, LimitExceeded: the ledger refused, and the id is used up.
           IdConflict: the id is recorded with other fields; that first outcome stands.
         """
-        row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo, reference)
+        row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo=memo, reference=reference)
         transfer = await self._driver.run_transfer(row, self._options.limit_s(timeout_s))
         if transfer.error is not None:
             raise transfer.error
@@ -229,7 +229,7 @@ class BankOperations(Client, Protocol):
         reference: str = "",
     ) -> Transfer:
         """As `transfer`, but what would be raised is in `Transfer.error`. Only InvalidArgument is raised."""
-        row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo, reference)
+        row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo=memo, reference=reference)
         return await self._driver.run_transfer(row, self._options.limit_s(timeout_s))
 
     async def reverse(
@@ -259,7 +259,7 @@ class BankOperations(Client, Protocol):
             left_s = max(ends_s - self._driver.now(), CALL_S_MIN)
             sent = None if tx_id is None else await BankOperations.get_transfer_status(self, tx_id, timeout_s=left_s)
             amount = first.amount - first.reversed if sent is None else sent.amount  # a retry must ask for the same
-        row = calls.reversal_row(first, amount, _id(self, tx_id), memo, reference)
+        row = calls.reversal_row(first, amount, _id(self, tx_id), memo=memo, reference=reference)
         done = await self._driver.run_transfer(row, max(ends_s - self._driver.now(), CALL_S_MIN))
         if done.error is not None:
             raise calls.reversal_error(first, done.error)

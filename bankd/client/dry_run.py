@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from bankd.client.core import calls
 from bankd.client.results import Transfer, TransferRequest
+from bankd.core.columns import values_of
 from bankd.core.ledger.commands import TransferRecord, TransfersDone
 from bankd.core.ledger.partial_ledger import make_partial_ledger
 from bankd.types import BATCH_TRANSFERS_MAX, AccountId, LogIndex, TimeNs, TxId
@@ -43,8 +44,6 @@ def _record(transfer: Transfer) -> TransferRecord:
         index=LogIndex(transfer.index),
         time_ns=TimeNs(transfer.time_ns),
         available=transfer.available,
-        memo=transfer.memo,
-        reference=transfer.reference,
-        reverses=transfer.reverses,
+        optional=values_of(transfer),
         missing=tuple(map(AccountId, transfer.missing)),
     )

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 import attrs
 
+from bankd.core.columns import values_of
 from bankd.errors import BankError, TransferRefused
 from bankd.json_result import Json, json_result
 from bankd.types import AtLeast, Bounded, ReadMode, Stale, TransferStatus
@@ -168,9 +169,7 @@ class Transfer:
                 "time": rfc3339(self.time_ns) if self.time_ns else None,
                 "available": None if self.available is None else str(self.available),
                 "error": None if self.error is None else self.error.to_dict(),
-                "memo": self.memo or None,
-                "reference": self.reference or None,
-                "reverses": self.reverses or None,
+                **{name: str(value) for name, value in values_of(self).items()},
                 "reversed": str(self.reversed) if self.reversed else None,
                 "reversals": list(self.reversals) or None,
                 "balance": None if self.balance is None else str(self.balance),
@@ -191,9 +190,9 @@ class _OpenTransfer(Transfer):
     ).__init__  # type: ignore[misc]
 
 
-def new_transfer(*fields: Any) -> Transfer:
+def new_transfer(*fields: Any, **named: Any) -> Transfer:
     """Make a transfer in a third of the time. attrs sets each field of a frozen class in a call of its own, and a batch has thousands."""
-    transfer: Transfer = _OpenTransfer(*fields)
+    transfer: Transfer = _OpenTransfer(*fields, **named)
     transfer.__class__ = Transfer
     return transfer
 

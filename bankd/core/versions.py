@@ -28,20 +28,18 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
+from bankd.core.columns import OPTIONAL
+
 CLUSTER_VERSION_FIRST: Final = 1  # all formats of bank-cluster 0.1.0
 
-# The fields that each version adds to the messages in log entries, by their full names in proto/. A new kind of command is a field
-# of bankd.entry.v1.Command. A new version is a new line. One without fields says that every node has learned something else.
+# Each version has a line here, with the fields that it adds to the messages in log entries, by their full names in
+# proto/. The fields of a transfer are not listed, because the table in `core.columns` has their versions. A new kind of
+# command is a field of bankd.entry.v1.Command.
 NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
     CLUSTER_VERSION_FIRST: (),
-    2: ("bank.v1.TransferRequest.memo", "bank.v1.SubmitTransfersRequest.memos"),
+    2: (),
     3: (),
-    4: (
-        "bank.v1.TransferRequest.reference",
-        "bank.v1.TransferRequest.reverses",
-        "bank.v1.SubmitTransfersRequest.references",
-        "bank.v1.SubmitTransfersRequest.reverses",
-    ),
+    4: (),
     5: (),
     6: (),
 }
@@ -72,7 +70,11 @@ def versions_under(configured: int, version_max: int) -> Versions:
 
 def later_fields(version: int) -> dict[str, int]:
     """Return the fields that came after `version`, each with the version that brought it."""
-    return {field: since for since, fields in NEW_FIELDS.items() if since > version for field in fields}
+    added = {field: since for since, fields in NEW_FIELDS.items() for field in fields}
+    for column in OPTIONAL:
+        added[f"bank.v1.TransferRequest.{column.name}"] = column.since
+        added[f"bank.v1.SubmitTransfersRequest.{column.plural}"] = column.since
+    return {field: since for field, since in added.items() if since > version}
 
 
 def unreadable_version(version: int, version_max: int) -> str:

@@ -68,8 +68,8 @@ class BankGateway:
             case Read():
                 return self._forward(Call(method, body, bytes), timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
-                tx_id, source, target, amount, *texts = columns.row(0)
-                row = transfer_row(source, target, amount, tx_id, *texts)
+                tx_id, source, target, amount, optional = columns.row(0)
+                row = transfer_row(source, target, amount, tx_id, **optional)
                 self._client.submit_transfer(row, timeout_s)
                 return self._wait(row, lambda: encode_response(method, request, transfer_done(result_of(row))), answer)
             case Write(command=SubmitTransfers() as columns):

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 import attrs
 
+from bankd.core.columns import SEARCHED
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
@@ -223,8 +224,8 @@ def _matches(query: ListTransfers, block: HistoryBlock, row: int) -> bool:
     place = row - block.first_row
     if query.statuses and block.statuses[place] not in query.statuses:
         return False
-    text = query.text.casefold()
-    return not text or text in block.memos.get(place).casefold() or text in block.references.get(place).casefold()
+    text, columns = query.text.casefold(), block.optional
+    return not text or any(text in (columns[name].get(place) or "").casefold() for name in SEARCHED if name in columns)
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:

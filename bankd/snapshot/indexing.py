@@ -149,7 +149,7 @@ class Indexer:
         for row in range(first_row, reader.end_row, BLOCKS_STEP * ROWS_MAX):
             blocks = yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))
             for count, block in enumerate(blocks, 1):
-                rows = block.rows() if isinstance(block, HistoryBlock) and len(block.reverses.places) else None
+                rows = block.rows() if isinstance(block, HistoryBlock) and "reverses" in block.optional else None
                 builder.add(block.ids.values(), rows)  # decoding the other columns would take half as long again
                 if count % HASHED_BLOCKS_STEP == 0:
                     yield None

@@ -5,9 +5,10 @@ outside 64 bits is the caller's bug. Decoders trust nothing: a response that is 
 to what was asked, raises ProtocolError, and the connection that brought it must be closed.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final, assert_never
 
+from bankd.core.columns import values_of
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, RowDetail, TransferRecord, TransfersDone
 from bankd.core.ledger.queries import AccountsPage, ListTransfers, TransfersPage
 from bankd.errors import ProtocolError
@@ -119,7 +120,7 @@ def without_repeated_opening(body: bytes) -> bytes:
     return response.SerializeToString()
 
 
-def encode_submit_transfers(*columns: Sequence[Any]) -> bytes:
+def encode_submit_transfers(*columns: Any) -> bytes:
     """Encode the columns of SubmitTransfers, in its order, with at most BATCH_TRANSFERS_MAX rows."""
     return submit_transfers_request(*columns).SerializeToString()
 
@@ -200,22 +201,8 @@ def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord,
     """`tx_id` is what was asked for: the answer does not repeat it."""
     response = parse(bank_pb2.GetTransferStatusResponse, body)
     source: bank_pb2.AccountId = getattr(response, "from")  # the field's name is a keyword
-    record = TransferRecord(
-        tx_id=TxId(tx_id),
-        source=AccountId(source.id),
-        target=AccountId(response.to.id),
-        amount=response.amount,
-        status=known(_STATUSES, response.status, "transfer status"),
-        index=LogIndex(response.index),
-        time_ns=TimeNs(response.time_ns),
-        available=response.available if response.HasField("available") else None,
-        memo=response.memo,
-        reference=response.reference,
-        reverses=response.reverses,
-        reversed=response.reversed,
-        reversals=tuple(map(TxId, response.reversals)),
-        missing=tuple(map(AccountId, response.missing)),
-    )
+    reversals = tuple(map(TxId, response.reversals))
+    record = _record(response, tx_id, source.id, response.to.id, reversed=response.reversed, reversals=reversals)
     return record, LogIndex(response.read_index), response.age_ms
 
 
@@ -306,19 +293,25 @@ def _change(change: ledger_pb2.Change) -> ReadChange:
 
 
 def _transfer(transfer: ledger_pb2.Transfer) -> TransferRecord:
+    return _record(transfer, transfer.client_tx_id, transfer.source, transfer.target)
+
+
+def _record(
+    transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse, tx_id: str, source: str, target: str, **own: Any
+) -> TransferRecord:
+    """Read the fields that both messages have in common. The caller reads the others."""
     return TransferRecord(
-        tx_id=TxId(transfer.client_tx_id),
-        source=AccountId(transfer.source),
-        target=AccountId(transfer.target),
+        tx_id=TxId(tx_id),
+        source=AccountId(source),
+        target=AccountId(target),
         amount=transfer.amount,
         status=known(_STATUSES, transfer.status, "transfer status"),
         index=LogIndex(transfer.index),
         time_ns=TimeNs(transfer.time_ns),
         available=transfer.available if transfer.HasField("available") else None,
-        memo=transfer.memo,
-        reference=transfer.reference,
-        reverses=transfer.reverses,
+        optional=values_of(transfer),
         missing=tuple(map(AccountId, transfer.missing)),
+        **own,
     )
 
 

@@ -1,21 +1,21 @@
 """Decode a client's write request into a command of the ledger, and encode a batch of transfers.
 
-The same bytes are decoded when they arrive, and again on every node that applies the log entry with them. The result must
-always be the same. So nothing is checked here: the ledger refuses invalid ids and amounts.
+The same bytes are decoded when they arrive, and again on every node that applies the log entry with them. The result
+must always be the same. So nothing is checked here: the ledger refuses invalid ids and amounts.
 
-An entry of an older cluster version is read with messages that lack the later fields (`schemas`). These then have their default.
+An entry of an older cluster version is read with messages that lack the later fields (see `schemas`). Its transfers
+have no value in those columns.
 """
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
+from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, ValueColumns
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import AccountId, TxId
 
-# The fields of SubmitTransfersRequest, in the order of the columns of SubmitTransfers.
-_TEXT_COLUMNS: Final = ("memos", "references", "reverses")
-_COLUMNS: Final = ("client_tx_ids", "sources", "targets", "amounts", *_TEXT_COLUMNS)
+_PLURALS: Final = tuple(column.plural for column in (*REQUIRED, *OPTIONAL))
 
 
 def create_account(request: bank_pb2.CreateAccountRequest) -> CreateAccount:
@@ -30,9 +30,7 @@ def transfer(request: bank_pb2.TransferRequest) -> SubmitTransfers:
         (AccountId(source_of(request).id),),
         (AccountId(request.to.id),),
         (request.amount,),
-        (memo,) if (memo := getattr(request, "memo", "")) else (),
-        (reference,) if (reference := getattr(request, "reference", "")) else (),
-        (reverses,) if (reverses := getattr(request, "reverses", "")) else (),
+        {name: (value,) for name in BY_NAME if (value := getattr(request, name, None))},
     )
 
 
@@ -42,30 +40,35 @@ def source_of(request: bank_pb2.TransferRequest) -> bank_pb2.AccountId:
 
 
 def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransfers:
-    memos, references, reverses = [getattr(request, name, ()) for name in _TEXT_COLUMNS]
     # A slice of a protobuf column is a new list, and takes half the time of list(). TxId and AccountId are strings.
     return SubmitTransfers(
         request.client_tx_ids[:],  # type: ignore[arg-type]
         request.sources[:],  # type: ignore[arg-type]
         request.targets[:],  # type: ignore[arg-type]
         request.amounts[:],
-        memos[:] if any(memos) else (),
-        references[:] if any(references) else (),
-        reverses[:] if any(reverses) else (),
+        {column.name: values[:] for column in OPTIONAL if any(values := getattr(request, column.plural, ()))},
     )
 
 
 def count_rows(request: ledger_pb2.SubmitTransfersRequest) -> int:
     """Return the length of the longest column, without making a Python object of each element."""
-    return max(len(getattr(request, name, ())) for name in _COLUMNS)
+    return max(len(getattr(request, name, ())) for name in _PLURALS)
 
 
-def submit_transfers_request(*columns: Sequence[Any]) -> ledger_pb2.SubmitTransfersRequest:
-    """Encode the columns of SubmitTransfers, in its order. The optional ones may be left out."""
+def submit_transfers_request(
+    tx_ids: Sequence[str],
+    sources: Sequence[str],
+    targets: Sequence[str],
+    amounts: Sequence[int],
+    optional: ValueColumns = NO_VALUES,
+) -> ledger_pb2.SubmitTransfersRequest:
+    """Encode the columns of SubmitTransfers."""
     request = ledger_pb2.SubmitTransfersRequest()
-    for name, column in zip(_COLUMNS, columns, strict=False):
-        if column:
-            getattr(request, name).extend(column)  # for a single row it takes less time than the constructor
+    # For a single row, `extend` takes less time than the constructor.
+    for plural, column in zip(_PLURALS, (tx_ids, sources, targets, amounts), strict=False):
+        getattr(request, plural).extend(column)
+    for name, column in optional.items():
+        getattr(request, BY_NAME[name].plural).extend(column)
     return request
 
 

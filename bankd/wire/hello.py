@@ -61,14 +61,20 @@ class Feature(IntFlag):
 
 
 NO_FEATURES: Final = Feature(0)
+# What a node announces if it knows the columns that came with a cluster version. An older one would ignore them.
+COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
+    CLUSTER_VERSION_FIRST: NO_FEATURES,
+    MEMOS_SINCE: Feature.MEMO,
+    REVERSALS_SINCE: Feature.REVERSAL,
+}
 
 
 def features_of(version_max: int) -> int:
     """Return the features of a program that reads cluster versions up to this one."""
     if version_max < MEMOS_SINCE:
         return 0
-    features = Feature.UPGRADE | Feature.MEMO | Feature.CLOCK
-    return features | (Feature.REVERSAL | Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
+    features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
+    return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)
 
 
 @attrs.frozen

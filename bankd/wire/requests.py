@@ -15,6 +15,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.columns import OPTIONAL, REQUIRED
 from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.core.ledger.commands import Command
 from bankd.core.ledger.queries import (
@@ -71,10 +72,11 @@ PAGE_TRANSFERS_DEFAULT: Final = 100
 PAGE_TRANSFERS_MAX: Final = 1000
 WAIT_MS_MAX: Final = 30_000  # for a change; half of the time that any call gets
 
-# Each short text in a batch has its length before it, a byte below 32. Valid texts have no such bytes, and a row has at most 10: tags, lengths
-# and the end of its amount. So a batch with many more is refused before it is parsed, which takes 0.1 s for a million empty rows.
+# Each short text in a batch has its length before it, a byte below 32. Valid texts have no such bytes, so a row has at
+# most one for each column and three for tags. A batch with twice as many is refused before it is parsed, which would
+# take 0.1 s for a million empty rows.
 _CONTROLS: Final = bytes(range(32))
-_CONTROLS_MAX: Final = 20 * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
+_CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
 
 _STATUSES: Final = frozenset(int(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN)
 

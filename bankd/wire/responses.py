@@ -7,7 +7,7 @@ fixed words: clients of the published API compare them.
 
 from collections.abc import Mapping
 from itertools import repeat
-from typing import Final, assert_never, cast
+from typing import Any, Final, assert_never, cast
 
 from bankd.core.ledger.commands import (
     AccountCreated,
@@ -205,23 +205,16 @@ def _detail(row: int, detail: RowDetail) -> ledger_pb2.TransferDetail:
 
 
 def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> bytes:
+    fields = _outcome_fields(record)
+    fields["from"] = bank_pb2.AccountId(id=record.source)  # a keyword, so it cannot be written as an argument
     response = bank_pb2.GetTransferStatusResponse(
-        status=bank_pb2.TransferStatus.Name(record.status),
         message=TRANSFER_MESSAGES[record.status],
-        index=record.index,
-        time_ns=record.time_ns,
-        available=record.available,
         to=bank_pb2.AccountId(id=record.target),
-        amount=record.amount,
         read_index=index,
-        memo=record.memo,
-        reference=record.reference,
-        reverses=record.reverses,
         reversed=record.reversed,
         reversals=record.reversals,
-        missing=record.missing,
         age_ms=age_ms,
-        **{"from": bank_pb2.AccountId(id=record.source)},  # a keyword, so it cannot be written out
+        **fields,
     )
     return response.SerializeToString()
 
@@ -311,17 +304,22 @@ def _record(record: TransferRecord, balance: int | None) -> ledger_pb2.Transfer:
         client_tx_id=record.tx_id,
         source=record.source,
         target=record.target,
-        amount=record.amount,
-        status=bank_pb2.TransferStatus.Name(record.status),
-        index=record.index,
-        time_ns=record.time_ns,
-        available=record.available,
-        memo=record.memo,
-        reference=record.reference,
-        reverses=record.reverses,
         balance=balance,
-        missing=record.missing,
+        **_outcome_fields(record),
     )
+
+
+def _outcome_fields(record: TransferRecord) -> dict[str, Any]:
+    """Return the fields that all messages about a recorded transfer have in common."""
+    return {
+        "amount": record.amount,
+        "status": record.status,
+        "index": record.index,
+        "time_ns": record.time_ns,
+        "available": record.available,
+        "missing": record.missing,
+        **record.optional,
+    }
 
 
 def _account(record: AccountRecord) -> ledger_pb2.Account:

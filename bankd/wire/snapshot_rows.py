@@ -15,8 +15,9 @@ from array import array
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from operator import sub
-from typing import Final, assert_never, cast
+from typing import Any, Final, assert_never, cast
 
+from bankd.core.columns import BY_NAME, OPTIONAL, Column
 from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
@@ -98,7 +99,7 @@ def _entries(rows: EntryRows) -> pb.Entries:
 
 
 def _transfers(rows: TransferRows) -> pb.Transfers:
-    return pb.Transfers(
+    message = pb.Transfers(
         client_tx_ids=rows.ids,
         sources=rows.sources,
         targets=rows.targets,
@@ -107,13 +108,11 @@ def _transfers(rows: TransferRows) -> pb.Transfers:
         available=rows.available,
         unknown_sources=[source for source, _ in rows.unknown_pairs],
         unknown_targets=[target for _, target in rows.unknown_pairs],
-        memo_rows=rows.memos.keys(),
-        memos=rows.memos.values(),
-        reference_rows=rows.references.keys(),
-        references=rows.references.values(),
-        reversal_rows=rows.reverses.keys(),
-        reverses=rows.reverses.values(),
     )
+    for name, values in rows.optional.items():
+        getattr(message, f"{BY_NAME[name].noun}_rows").extend(values)
+        getattr(message, BY_NAME[name].plural).extend(values.values())
+    return message
 
 
 def decode_blocks(body: bytes) -> Iterator[Block]:
@@ -183,16 +182,15 @@ def _opened_transfers(message: pb.Block) -> TransferRows:
         statuses=rows.statuses,
         available=array("q", rows.available),
         unknown_pairs=[(AccountId(source), AccountId(target)) for source, target in unknown_pairs],
-        memos=_texts_by_row("memos", rows.memo_rows, rows.memos),
-        references=_texts_by_row("references", rows.reference_rows, rows.references),
-        reverses=_texts_by_row("reversals", rows.reversal_rows, rows.reverses),
+        optional={column.name: values for column in OPTIONAL if (values := _by_row(column, rows))},
     )
 
 
-def _texts_by_row(what: str, numbers: Sequence[int], texts: Sequence[str]) -> dict[int, str]:
-    by_row = dict(zip(numbers, texts, strict=False))
-    if not len(by_row) == len(numbers) == len(texts):
-        raise StateInvalid(f"{what} that do not fit their rows")
+def _by_row(column: Column, message: pb.Transfers) -> dict[int, Any]:
+    numbers, values = getattr(message, f"{column.noun}_rows"), getattr(message, column.plural)
+    by_row = dict(zip(numbers, values, strict=False))
+    if not len(by_row) == len(numbers) == len(values):
+        raise StateInvalid(f"{column.noun}s that do not fit their rows")
     return by_row
 
 

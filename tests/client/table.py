@@ -60,7 +60,9 @@ class Table:
     # Calls
 
     def transfer(self, source="a", target="b", amount=5, *, tx_id=None, timeout_s=5.0, memo="", reference=""):
-        row = calls.transfer_row(source, target, amount, tx_id or f"tx-{next(self._numbers)}", memo, reference)
+        row = calls.transfer_row(
+            source, target, amount, tx_id or f"tx-{next(self._numbers)}", memo=memo, reference=reference
+        )
         row.deadline = self.now + timeout_s
         self.core.submit_transfer(row, self.now)
         return row

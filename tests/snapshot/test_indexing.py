@@ -51,7 +51,7 @@ class History:
         ids = [*ids, *[uuid_of(draw) for _ in range(ROWS - len(ids))]]
         ones, twos = array("I", [1] * ROWS), array("I", [2] * ROWS)
         rows = TransferRows(ids, ones, twos, array("q", amounts or [1] * ROWS), bytes([OK] * ROWS), array("q"), [])
-        rows.reverses = reverses or {}
+        rows.optional = {"reverses": reverses} if reverses else {}
         entries = EntryRows(*[array("Q", [first])] * 3)
         self.files.append(write(self.store, [(entries, rows)], len(self.files), first, opening=2**62))
         self.ids += ids

@@ -96,7 +96,7 @@ def test_programs_of_version_1_and_this_one_read_the_same_in_an_entry_of_version
         wrapped = wrap_command(method, request_ + memo_field + memo)
         assert decode_batch(encode_batch_head(NOW, 1) + wrapped).commands == without
     [command] = decode_batch(encode_batch_head(NOW, 2) + wrap_command(method, request_ + memo_field + b"rent")).commands
-    assert [*command.memos][-1] == "rent"
+    assert [*command.optional["memo"]][-1] == "rent"
 
 
 @pytest.mark.parametrize("version", [0, CLUSTER_VERSION_NEWEST + 1, 2**32 - 1])

@@ -79,7 +79,7 @@ def test_batch_arrives_as_it_was_sent(rows):
 
 WITH_MEMO = [
     (Method.TRANSFER, transfer("a", "b", 30, "t1", "rent")),
-    (Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(["t1"], ["a"], ["b"], [30], ["rent"])),
+    (Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(["t1"], ["a"], ["b"], [30], {"memo": ["rent"]})),
 ]
 
 
@@ -90,7 +90,7 @@ def test_memo_is_refused_until_the_cluster_has_the_version_that_brings_it(method
     assert "needs cluster version 2, and this cluster has version 1" in refusal.message
     assert "bankctl cluster upgrade" in refusal.message
     write = decode_request(method, body, Versions(2, 2))
-    assert list(write.command.memos) == ["rent"]
+    assert list(write.command.optional["memo"]) == ["rent"]
 
 
 @pytest.mark.parametrize("texts", [{"reference": "inv-7"}, {"reverses": "t0"}])
@@ -104,7 +104,7 @@ def test_reference_and_reversal_are_refused_until_the_cluster_has_their_version(
         refusal = decode_request(method, request.SerializeToString(), Versions(3, 4))
         assert "needs cluster version 4, and this cluster has version 3" in refusal.message
         command = decode_request(method, request.SerializeToString(), Versions(4, 4)).command
-        assert [*command.references, *command.reverses] == [*texts.values()]
+        assert command.row(0) == ("t1", "a", "b", 30, texts)
 
 
 @given(ids, read_modes)
@@ -219,7 +219,10 @@ def test_a_million_texts_are_refused_before_they_are_parsed(text, monkeypatch):
 
 def test_largest_batch_with_all_columns_and_short_texts_is_taken():
     columns = [[f"{kind}{row}" for row in range(BATCH_TRANSFERS_MAX)] for kind in "tabmro"]
-    columns.insert(3, [31 << 56] * BATCH_TRANSFERS_MAX)
+    columns[3:] = (
+        [31 << 56] * BATCH_TRANSFERS_MAX,
+        dict(zip(("memo", "reference", "reverses"), columns[3:], strict=True)),
+    )
     assert isinstance(decode_request(Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(*columns)), Write)
 
 
@@ -237,7 +240,7 @@ def test_only_a_batch_may_be_large(method, body):
 
 def test_large_batch_with_memos_is_told_which_cluster_version_it_needs():
     rows = 1000
-    columns = [f"t{row}" for row in range(rows)], ["a"] * rows, ["b"] * rows, [1] * rows, ["x" * 200] * rows
+    columns = [f"t{row}" for row in range(rows)], ["a"] * rows, ["b"] * rows, [1] * rows, {"memo": ["x" * 200] * rows}
     body = client_codec.encode_submit_transfers(*columns)
     refusal = decode_request(Method.SUBMIT_TRANSFERS, body, Versions(1, 2))
     assert refusal.reason == "CLUSTER_VERSION_TOO_LOW"

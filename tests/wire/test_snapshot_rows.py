@@ -7,6 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from bankd.core.columns import OPTIONAL
 from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
@@ -19,9 +20,10 @@ from bankd.core.ledger.state.blocks import (
     TransferRows,
 )
 from bankd.pb import snapshot_pb2 as pb
-from bankd.types import BALANCE_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
+from bankd.types import BALANCE_MAX
 from bankd.wire.snapshot_rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
 from tests.core.ledger.bank import eventful_bank
+from tests.core.test_columns import largest_value
 from tests.wire.strategies import money, text, u32, u64
 
 UNKNOWN_FIELD = b"\xf2\x06\x05newer"  # field 110, a string
@@ -58,7 +60,9 @@ blocks = st.one_of(
         st.binary(max_size=4),
         column("q", money),
         st.lists(st.tuples(text, text), max_size=2),
-        st.dictionaries(u32, text, max_size=3),
+        st.dictionaries(
+            st.sampled_from(["memo", "reference", "reverses"]), st.dictionaries(u32, text, min_size=1, max_size=3)
+        ),
     ),
 )
 
@@ -106,7 +110,7 @@ def test_the_largest_block_of_each_kind_stays_below_its_bound():
             bytes(ROWS_MAX),
             most,
             [(accounts[0], accounts[0])] * ROWS_MAX,
-            *[dict.fromkeys(range(ROWS_MAX), "x" * size) for size in (MEMO_BYTES_MAX, REFERENCE_BYTES_MAX, 128)],
+            {one.name: dict.fromkeys(range(ROWS_MAX), largest_value(one)) for one in OPTIONAL},
         ),
     ]
     sizes = [len(encode_block(block)) for block in largest]

@@ -25,6 +25,7 @@ from bankd.client.results import (
     TransfersPage,
     new_transfer,
 )
+from bankd.core.columns import OPTIONAL, Kind, needed_version
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.validation import (
@@ -33,7 +34,6 @@ from bankd.core.ledger.validation import (
     validate_transfers,
     validate_tx_id,
 )
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE
 from bankd.errors import BankError, Code, InvalidReversal, Refusal
 from bankd.status import (
     ClusterVersion,
@@ -66,6 +66,9 @@ from bankd.wire.refusal_codec import to_error
 from bankd.wire.snapshot_codec import snapshot_not_found
 
 PAGE_ACCOUNTS_MAX: Final = 1000
+
+_EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
+_TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
 
 
 def create_account(account: str, initial_balance: int, request_id: str) -> Call[Account]:
@@ -186,35 +189,30 @@ def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
     return Call(Method.GET_TRANSFER_STATUS, codec.encode_get_transfer_status(tx_id, mode), decode)
 
 
-def transfer_row(
-    source: str, target: str, amount: int, tx_id: str, memo: str = "", reference: str = "", reverses: str = ""
-) -> TransferRow:
-    """A transfer to be gathered with others; it is checked when it leaves, all rows together."""
-    if not (
-        type(source) is type(target) is type(tx_id) is type(memo) is type(reference) is str and type(amount) is int
-    ):  # rare
+def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: object) -> TransferRow:
+    """Return a transfer that may travel with others. `given` has its optional values, which may be empty.
+
+    Only the types are checked here. The values are validated when the transfer is sent, all rows together.
+    """
+    if not (type(source) is type(target) is type(tx_id) is str and type(amount) is int):  # rare
         source, target, tx_id = text("source", source), text("target", target), text("tx_id", tx_id)
-        amount, memo, reference = money("amount", amount), text("memo", memo), text("reference", reference)
-    return TransferRow(
-        idempotency_key=tx_id,
-        source=source,
-        target=target,
-        amount=amount,
-        memo=memo,
-        reference=reference,
-        reverses=reverses,
-        since=REVERSALS_SINCE if reference or reverses else MEMOS_SINCE if memo else CLUSTER_VERSION_FIRST,
-    )
+        amount = money("amount", amount)
+    row = TransferRow(idempotency_key=tx_id, source=source, target=target, amount=amount)
+    for name, value in given.items():
+        if value is not _EMPTY[name] and (value := _TAKE[name](name, value)):
+            row.optional = {**row.optional, name: value}
+            row.since = needed_version(row.optional)
+    return row
 
 
-def reversal_row(original: Transfer, amount: int, tx_id: str, memo: str, reference: str) -> TransferRow:
+def reversal_row(original: Transfer, amount: int, tx_id: str, **given: object) -> TransferRow:
     """A transfer that returns `amount` of another one. Raises InvalidReversal: there is nothing to return."""
     if original.status is not TransferStatus.COMMITTED_OK or (amount == 0 and original.reversed == original.amount):
         moved = "was reversed already" if original.reversed else "moved no money"
         ids = {"reverses": original.tx_id, "available": "0", "needed": str(amount)}
         message = f"transfer {original.tx_id} {moved}: nothing is left to reverse, and nothing was sent"
         raise to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=ids))
-    return transfer_row(original.target, original.source, amount, tx_id, memo, reference, original.tx_id)
+    return transfer_row(original.target, original.source, amount, tx_id, reverses=original.tx_id, **given)
 
 
 def reversal_error(original: Transfer, error: BankError) -> BankError:
@@ -251,11 +249,12 @@ def _batches(
             column(str, text, "source", [row.source for row in rows], first_row),
             column(str, text, "target", [row.target for row in rows], first_row),
             column(int, money, "amount", [row.amount for row in rows], first_row),
-            *[
-                column(str, text, name, [getattr(row, name, "") for row in rows], first_row)
-                for name in ("memo", "reference", "reverses")
-            ],
         )
+        optional = {
+            name: column(type(empty), _TAKE[name], name, [getattr(row, name, empty) for row in rows], first_row)
+            for name, empty in _EMPTY.items()
+        }
+        columns = attrs.evolve(columns, optional={name: values for name, values in optional.items() if any(values)})
         _raise_if(validate_transfers(columns, first_row=first_row) or _judge_size(columns))
         yield TransferBatch(columns)
         first_row += len(rows)
@@ -263,8 +262,7 @@ def _batches(
 
 def _judge_size(columns: SubmitTransfers) -> Refusal | None:
     """Only optional texts can make a valid batch larger than a request may be."""
-    has_texts = columns.memos or columns.references or columns.reverses
-    size = len(codec.encode_submit_transfers(*columns.columns)) if has_texts else 0
+    size = len(codec.encode_submit_transfers(*columns.columns)) if columns.optional else 0
     if size <= REQUEST_BYTES_MAX:
         return None
     message = f"a request has at most {REQUEST_BYTES_MAX} bytes, and {len(columns)} transfers with these texts take {size}: use a smaller batch_size"
@@ -331,18 +329,8 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int) -> Call[SnapshotPart]:
 
 def _transfer(record: TransferRecord, balance: int | None = None) -> Transfer:
     fields = (record.source, record.target, record.amount, record.status, record.index, record.time_ns)
-    texts = (record.memo, record.reference, record.reverses)
-    transfer = new_transfer(
-        record.tx_id,
-        *fields,
-        record.available,
-        None,
-        *texts,
-        record.reversed,
-        record.reversals,
-        balance,
-        record.missing,
-    )
+    later = {"reversed": record.reversed, "reversals": record.reversals, "balance": balance, "missing": record.missing}
+    transfer = new_transfer(record.tx_id, *fields, record.available, **later, **record.optional)
     return with_refusal(transfer)
 
 

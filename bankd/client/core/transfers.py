@@ -7,6 +7,7 @@ a whole request fail.
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from itertools import repeat
 from operator import attrgetter
 from typing import Final, Protocol
 
@@ -15,6 +16,7 @@ import attrs
 from bankd.client.core.call_errors import outcome_unknown
 from bankd.client.core.pending import Call, Pending
 from bankd.client.results import Transfer, new_transfer, rfc3339
+from bankd.core.columns import NO_VALUES, Values, needed_version, to_columns
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 from bankd.core.versions import CLUSTER_VERSION_FIRST
@@ -30,14 +32,14 @@ from bankd.types import (
 )
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers, without_repeats
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
-from bankd.wire.hello import NO_FEATURES, Feature
+from bankd.wire.hello import COLUMN_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 
 BATCHES_AHEAD_MAX: Final = 8  # requests of one transfer_many in progress
 
 # Of a row, in the order of the columns of SubmitTransfers.
-_FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "memo", "reference", "reverses")
+_FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 _WITH_AVAILABLE: Final = (TransferStatus.COMMITTED_INSUFFICIENT_FUNDS, TransferStatus.COMMITTED_INVALID_REVERSAL)
@@ -56,9 +58,7 @@ class TransferRow(Pending[Transfer]):
     source: str = ""
     target: str = ""
     amount: int = 0
-    memo: str = ""
-    reference: str = ""
-    reverses: str = ""
+    optional: Values = NO_VALUES
     since: int = CLUSTER_VERSION_FIRST  # the cluster version that its fields need
 
 
@@ -108,17 +108,17 @@ class TransferBatch:
         return [attrs.evolve(row, error=error) for row in self._results(_UNKNOWN, 0, 0)]
 
     def _results(self, status: TransferStatus, index: int, time_ns: int) -> list[Transfer]:
-        return [
-            new_transfer(tx_id, source, target, amount, status, index, time_ns, None, None, memo, reference, reverses)
-            for tx_id, source, target, amount, memo, reference, reverses in self.command.rows()
-        ]
+        *required, optional = self.command.columns
+        results = list(map(new_transfer, *required, repeat(status), repeat(index), repeat(time_ns)))
+        for name, column in optional.items():
+            for result, value in zip(results, column, strict=True):
+                object.__setattr__(result, name, value)  # it is frozen, but no caller has seen it yet
+        return results
 
 
 def needed_features(command: SubmitTransfers) -> Feature:
-    """What a node must announce to be sent these transfers: an older one would ignore their memos, references and reversals."""
-    if command.references or command.reverses:
-        return Feature.REVERSAL
-    return Feature.MEMO if command.memos else NO_FEATURES
+    """Return what a node must announce to be sent these transfers. An older one would ignore their optional columns."""
+    return COLUMN_FEATURES[needed_version(command.optional)]
 
 
 def columns_of(
@@ -126,11 +126,11 @@ def columns_of(
     sources: Sequence[str],
     targets: Sequence[str],
     amounts: Sequence[int],
-    *texts: Sequence[str],
+    optional: Sequence[Values] = (),
 ) -> SubmitTransfers:
-    """Columns of what callers call ids; to be checked next."""
-    # Ignored: naming each string an id would be a call for each.
-    return SubmitTransfers(tx_ids, sources, targets, amounts, *[text if any(text) else () for text in texts])  # type: ignore[arg-type]
+    """Return a batch that is not validated yet. `optional` has the optional values of each row."""
+    # The types are ignored because converting each string to an id would cost a call for each.
+    return SubmitTransfers(tx_ids, sources, targets, amounts, to_columns(optional))  # type: ignore[arg-type]
 
 
 def batch_of(rows: Sequence[TransferRow]) -> TransferBatch:

@@ -23,7 +23,7 @@ Limits: a reversal takes five times as long as another transfer.
 """
 
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import chain, compress, repeat
 from operator import not_
 from struct import pack
@@ -31,6 +31,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.columns import NO_VALUES, OPTIONAL, REQUIRED, by_row
 from bankd.core.ledger.bundles import split_outcome
 from bankd.core.ledger.commands import (
     RowDetail,
@@ -114,8 +115,8 @@ class TransferApplier:
         sources = list(map(number_of, rows.sources, repeat(NO_ACCOUNT)))
         targets = list(map(number_of, rows.targets, repeat(NO_ACCOUNT)))
         reversals = None
-        if rows.reverses:
-            reversals = BatchReversals(self.transfers, sources, targets, rows.amounts, rows.reverses)
+        if "reverses" in rows.optional:
+            reversals = BatchReversals(self.transfers, sources, targets, rows.amounts, rows.optional["reverses"])
         statuses, available = move(self.accounts.balances, sources, targets, rows.amounts, reversals)
         recorded = TransferRows(
             ids=rows.tx_ids,
@@ -125,9 +126,7 @@ class TransferApplier:
             statuses=bytes(statuses),
             available=array("q", available.values()),
             unknown_pairs=[(rows.sources[row], rows.targets[row]) for row in places(statuses, _INVALID_ACCOUNT)],
-            memos=_texts_by_row(rows.memos),
-            references=_texts_by_row(rows.references),
-            reverses=_texts_by_row(rows.reverses),
+            optional=by_row(rows.optional) if rows.optional else NO_VALUES,
         )
         self.transfers.record(recorded, self.index, self.time_ns)
         self._trace(recorded, sources, targets)
@@ -164,20 +163,11 @@ class TransferApplier:
             pack(column, *[balances[number] for number in sources]),
             pack(column, *[balances[number] for number in targets]),
         )
-        if rows.memos:  # otherwise the digest is that of the programs that know no memos
-            self.trace.append(_joined(rows.memos))
-        if rows.references:
-            self.trace += (b"references", _joined(rows.references))
-        if rows.reverses:
-            self.trace += (b"reverses", _joined(rows.reverses))
-
-
-def _texts_by_row(column: Sequence[str]) -> dict[int, str]:
-    return {row: text for row, text in enumerate(column) if text} if column else {}
-
-
-def _joined(texts: Mapping[int, str]) -> bytes:
-    return "\0".join([f"{row} {text}" for row, text in texts.items()]).encode()
+        # A column without values adds nothing, so that the digest equals that of the programs that do not know it.
+        for optional in OPTIONAL if rows.optional else ():
+            if values := rows.optional.get(optional.name):
+                joined = "\0".join([f"{row} {value}" for row, value in values.items()]).encode()
+                self.trace += (optional.digest_label, joined) if optional.digest_label else (joined,)
 
 
 def move(
@@ -224,13 +214,10 @@ def move(
 
 
 def _differing_fields(first: TransferRecord, row: TransferFields) -> tuple[str, ...]:
-    _tx_id, source, target, amount, memo, reference, reverses = row
-    same = {
-        "from": first.source == source,
-        "to": first.target == target,
-        "amount": first.amount == amount,
-        "memo": first.memo == memo,
-        "reference": first.reference == reference,
-        "reverses": first.reverses == reverses,
-    }
-    return tuple(field for field, equal in same.items() if not equal)
+    """Return the names of the compared columns in which a retry differs from the recorded transfer."""
+    recorded = (first.tx_id, first.source, first.target, first.amount, first.optional)
+    if recorded == row:
+        return ()
+    differing = [column for column, old, new in zip(REQUIRED, recorded, row, strict=False) if old != new]
+    differing += [column for column in OPTIONAL if first.optional.get(column.name) != row[-1].get(column.name)]
+    return tuple(column.name for column in differing if column.compared)

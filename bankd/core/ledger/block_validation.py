@@ -8,11 +8,12 @@ the block having at least one row.
 state (M1, K7). They cannot show whether its balances follow from the transfers, or whether its digest is right.
 """
 
-from collections.abc import Mapping, Sequence, Sized
+from collections.abc import Sequence, Sized
 from itertools import chain, islice
 from operator import eq, le, lt
 from typing import Final
 
+from bankd.core.columns import BY_NAME
 from bankd.core.ledger.digest import DIGEST_BYTES
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import (
@@ -25,16 +26,8 @@ from bankd.core.ledger.state.blocks import (
     TransferRows,
 )
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, places
-from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, texts_well_formed
-from bankd.types import (
-    BALANCE_MAX,
-    BALANCE_MIN,
-    ID_BYTES_MAX,
-    MEMO_BYTES_MAX,
-    REFERENCE_BYTES_MAX,
-    AccountId,
-    TransferStatus,
-)
+from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, values_well_formed
+from bankd.types import BALANCE_MAX, BALANCE_MIN, AccountId, TransferStatus
 
 Moment = tuple[int, int]  # log index and timestamp
 NO_MOMENT: Final = (0, 0)  # before the first entry
@@ -109,9 +102,10 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
         _require_within(numbers, 0, len(accounts.ids) - 1, "an account's number")
     _verify_available(rows)
     _verify_unknown_accounts(rows, accounts.ids)
-    _verify_texts("memo", rows.memos, MEMO_BYTES_MAX, len(rows.ids))
-    _verify_texts("reference", rows.references, REFERENCE_BYTES_MAX, len(rows.ids))
-    _verify_texts("reversal", rows.reverses, ID_BYTES_MAX, len(rows.ids))
+    for name, by_row in rows.optional.items():
+        column, values = BY_NAME[name], list(by_row.values())
+        require(_ascends(list(by_row), 0, len(rows.ids) - 1), f"{column.noun}s out of order")
+        require(all(values) and values_well_formed(column, values), f"a malformed {column.noun}")
 
 
 def _verify_available(rows: TransferRows) -> None:
@@ -153,12 +147,6 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
         and not any(source == target for source, target in rows.unknown_pairs),
         "ids of unknown accounts that do not fit the account numbers",
     )
-
-
-def _verify_texts(what: str, texts: Mapping[int, str], bytes_max: int, rows: int) -> None:
-    if texts:
-        require(_ascends(list(texts), 0, rows - 1), f"{what}s out of order")
-        require(all(texts.values()) and texts_well_formed(list(texts.values()), bytes_max), f"a malformed {what}")
 
 
 def _require_equal_lengths(*columns: Sized) -> None:

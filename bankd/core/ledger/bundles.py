@@ -9,10 +9,11 @@ A request costs a node many times as much as one row of a request, so calls that
 Each call gets the result that it would get alone. A call for which the bundle has no such result is sent alone.
 """
 
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
-from bankd.core.ledger.commands import SubmitTransfers, TransferFields, TransfersDone
+from bankd.core.columns import BY_NAME
+from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
 from bankd.core.ledger.queries import GetBalance
 from bankd.errors import Refusal
 from bankd.types import OPENING_ACCOUNT
@@ -20,10 +21,11 @@ from bankd.types import OPENING_ACCOUNT
 SHARED_READ: Final = GetBalance(OPENING_ACCOUNT)  # every bank has this account
 
 
-def join_transfers(rows: Iterable[TransferFields]) -> SubmitTransfers:
-    """Return one batch that has these transfers, at least one, in their order."""
-    tx_ids, sources, targets, amounts, *texts = zip(*rows, strict=True)
-    return SubmitTransfers(tx_ids, sources, targets, amounts, *[text if any(text) else () for text in texts])
+def join_transfers(rows: Iterable[Sequence[Any]]) -> SubmitTransfers:
+    """Return one batch that has these transfers, at least one. Each has a value, perhaps empty, for every column."""
+    tx_ids, sources, targets, amounts, *others = zip(*rows, strict=True)
+    optional = {name: column for name, column in zip(BY_NAME, others, strict=True) if any(column)}
+    return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
 
 
 def split_outcome(done: TransfersDone, sizes: Iterable[int]) -> list[TransfersDone]:

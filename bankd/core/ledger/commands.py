@@ -1,16 +1,16 @@
 """The commands that the ledger applies, and their outcomes, as plain values. `wire/` encodes and decodes them.
 
-A batch of transfers has one column for each field, and no object for each transfer. Operations on whole rows are methods
-of `SubmitTransfers` that include every column. So a new field is declared there, and these operations stay as they are.
+A batch of transfers has one column for each field, and no object for each transfer. `core.columns` lists the fields.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, compress, repeat
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain, compress
 from operator import attrgetter
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import attrs
 
+from bankd.core.columns import BY_NAME, NO_VALUES, ValueColumns, Values
 from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId, frozen
 
 
@@ -21,7 +21,7 @@ class CreateAccount:
     request_id: TxId | None = None
 
 
-TransferFields = tuple[TxId, AccountId, AccountId, int, str, str, str]  # one row of SubmitTransfers
+TransferFields = tuple[TxId, AccountId, AccountId, int, Values]  # one row of SubmitTransfers
 
 
 @frozen
@@ -35,59 +35,56 @@ class SubmitTransfers:
     sources: Sequence[AccountId]
     targets: Sequence[AccountId]
     amounts: Sequence[int]
-    memos: Sequence[str] = ()  # "" for a row without one; the column is empty if no row has one
-    references: Sequence[str] = ()  # the same
-    reverses: Sequence[str] = ()  # the same: the ids of the transfers that these rows reverse
+    optional: ValueColumns = NO_VALUES
 
     def __len__(self) -> int:
         return len(self.tx_ids)
 
     @property
-    def columns(self) -> tuple[Sequence[Any], ...]:
-        """Every column, in the order of the fields."""
-        columns: tuple[Sequence[Any], ...] = _COLUMNS(self)
-        return columns
+    def columns(self) -> tuple[Sequence[TxId], Sequence[AccountId], Sequence[AccountId], Sequence[int], ValueColumns]:
+        """All fields, in their order."""
+        return self.tx_ids, self.sources, self.targets, self.amounts, self.optional
 
     @property
     def has_equal_columns(self) -> bool:
         rows = len(self.tx_ids)
-        # A loop over the columns takes twice the time.
-        has_equal_texts = rows == len(self.memos or self.amounts) == len(self.references or self.amounts)
-        return (
-            has_equal_texts
-            and rows == len(self.sources) == len(self.targets) == len(self.amounts)
-            and rows == len(self.reverses or self.amounts)
+        return rows == len(self.sources) == len(self.targets) == len(self.amounts) and (
+            not self.optional or {rows}.issuperset(map(len, self.optional.values()))
         )
 
-    def rows(self) -> Iterator[TransferFields]:
-        columns = [column or repeat("", len(self)) for column in self.columns]
-        return cast("Iterator[TransferFields]", zip(*columns, strict=True))
-
     def row(self, row: int) -> TransferFields:
-        return cast("TransferFields", tuple([column[row] if column else "" for column in self.columns]))
+        values = {name: column[row] for name, column in self.optional.items() if column[row]}
+        return self.tx_ids[row], self.sources[row], self.targets[row], self.amounts[row], values
 
     def slice(self, begin: int, end: int) -> "SubmitTransfers":
-        return SubmitTransfers(*[column[begin:end] for column in self.columns])
+        return self._map(lambda column: column[begin:end])
 
     def select(self, mask: Sequence[bool]) -> "SubmitTransfers":
         """Return the rows for which the mask is true."""
-        return SubmitTransfers(*[list(compress(column, mask)) for column in self.columns])
+        return self._map(lambda column: list(compress(column, mask)))
+
+    def _map(self, change: Callable[[Sequence[Any]], Sequence[Any]]) -> "SubmitTransfers":
+        tx_ids, sources, targets, amounts = map(change, _REQUIRED(self))
+        optional = {name: change(column) for name, column in self.optional.items()}
+        return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
 
 
-_COLUMNS: Final = attrgetter(*[field.name for field in attrs.fields(SubmitTransfers)])
+_REQUIRED: Final = attrgetter("tx_ids", "sources", "targets", "amounts")
 
 
 def concatenate(batches: Sequence[SubmitTransfers]) -> SubmitTransfers:
     """Return one batch with the rows of all."""
     if len(batches) == 1:
         return batches[0]
-    return SubmitTransfers(*[_join(parts, batches) for parts in zip(*map(_COLUMNS, batches), strict=True)])
+    tx_ids, sources, targets, amounts = map(_join, zip(*map(_REQUIRED, batches), strict=True))
+    optional = {
+        name: _join([batch.optional.get(name) or [BY_NAME[name].empty] * len(batch) for batch in batches])
+        for name in {name: None for batch in batches if batch.optional for name in batch.optional}
+    }
+    return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
 
 
-def _join(parts: Sequence[Sequence[Any]], batches: Sequence[SubmitTransfers]) -> list[Any]:
-    """Return one column from the parts that the batches have of it."""
-    if any(parts) and not all(parts):  # an optional column, which some batches lack
-        parts = [part or [""] * len(batch) for part, batch in zip(parts, batches, strict=True)]
+def _join(parts: Iterable[Sequence[Any]]) -> list[Any]:
     return list(chain.from_iterable(parts))
 
 
@@ -165,12 +162,16 @@ class TransferRecord:
     index: LogIndex
     time_ns: TimeNs
     available: int | None = None
-    memo: str = ""
-    reference: str = ""
-    reverses: str = ""  # the id of the transfer that this one reverses
+    optional: Values = attrs.field(default=NO_VALUES, hash=False)
     reversed: int = 0  # how much of it later transfers have returned
     reversals: tuple[TxId, ...] = ()  # these transfers
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
+
+    @property
+    def reverses(self) -> str:
+        """The id of the transfer that this one reverses, or "" if it is no reversal."""
+        reverses: str = self.optional.get("reverses", "")
+        return reverses
 
 
 @attrs.frozen

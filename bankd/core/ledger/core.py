@@ -9,7 +9,7 @@ contains, and nothing is raised.
 | `commands`, `queries` | what goes in and comes out, as plain values |
 | `validation` | checks requests without any state |
 | `apply_transfers`, `reversals`, `openings` | decide transfers, and account openings |
-| `accounts`, `transfers`, `transfer_index`, `entry_runs`, `sparse_texts` | the state |
+| `accounts`, `transfers`, `transfer_index`, `entry_runs`, `sparse_column` | the state |
 | `history`, `account_index` | find recorded transfers |
 | `filed`, `read_back` | transfers and requests that have left the memory for history files |
 | `sorted_ids`, `past_accounts` | list accounts in order, also as they were at a log index |
@@ -333,11 +333,11 @@ def _in_doubt(filed: Filed, commands: Sequence[Command]) -> tuple[Sequence[str],
 
 def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
     """Return the ids of all transfers in the commands and of those that they reverse, and the request ids of openings."""
-    if len(commands) == 1 and isinstance(commands[0], SubmitTransfers) and not commands[0].reverses:
+    if len(commands) == 1 and isinstance(commands[0], SubmitTransfers) and "reverses" not in commands[0].optional:
         return commands[0].tx_ids, ()
     batches = [command for command in commands if isinstance(command, SubmitTransfers)]
     ids: list[str] = list(chain.from_iterable([batch.tx_ids for batch in batches]))
-    ids += filter(None, chain.from_iterable([batch.reverses for batch in batches]))
+    ids += filter(None, chain.from_iterable([batch.optional.get("reverses", ()) for batch in batches]))
     return ids, [one.request_id for one in commands if isinstance(one, CreateAccount) and one.request_id]
 
 

@@ -7,6 +7,7 @@ only these applies the same rules to the same values, and no rule is written twi
 from array import array
 from collections.abc import Iterable, Mapping
 
+from bankd.core.columns import by_row, to_columns
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.digest import EMPTY_DIGEST
@@ -59,7 +60,5 @@ def _transfer_rows(records: list[TransferRecord], numbers: Mapping[AccountId, in
         statuses=bytes([record.status for record in records]),
         available=array("q", [record.available or 0 for record in records if record.status in WITH_AVAILABLE]),
         unknown_pairs=[(record.source, record.target) for record in records if record.status is refused],
-        memos={row: record.memo for row, record in enumerate(records) if record.memo},
-        references={row: record.reference for row, record in enumerate(records) if record.reference},
-        reverses={row: record.reverses for row, record in enumerate(records) if record.reverses},
+        optional=by_row(to_columns([record.optional for record in records])),
     )

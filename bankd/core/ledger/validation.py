@@ -13,19 +13,20 @@ change what is in old logs.
 K5: an id has 1 to 128 bytes of UTF-8 and no control characters. These are Unicode's category Cc, which never changes:
 U+0000-001F and U+007F-009F. Ids are not normalised, so ids that look alike may be different ones.
 
-K19: a memo has at most 256 bytes, and a reference 128, by the same rules. An empty one means that there is none.
+K19: an optional text follows the same rules, with the limit of its column. An empty one means that there is none.
 """
 
 import re
 from collections.abc import Sequence
 from operator import eq
-from typing import Final
+from typing import Any, Final
 
+from bankd.core.columns import BY_NAME, OPTIONAL, Column, Kind
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import Code, Refusal
-from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
+from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ID_BYTES_MAX
 
-# The reasons of refusals, which programs compare.
+# The reasons of refusals, which programs compare. Each optional column has one more, such as MEMO_INVALID.
 ACCOUNT_ID_INVALID: Final = "ACCOUNT_ID_INVALID"
 AMOUNT_NOT_POSITIVE: Final = "AMOUNT_NOT_POSITIVE"
 AMOUNT_OUT_OF_RANGE: Final = "AMOUNT_OUT_OF_RANGE"
@@ -34,11 +35,8 @@ BATCH_TOO_LARGE: Final = "BATCH_TOO_LARGE"
 CLIENT_TX_ID_INVALID: Final = "CLIENT_TX_ID_INVALID"
 CLIENT_TX_ID_MISSING: Final = "CLIENT_TX_ID_MISSING"
 COLUMNS_UNEQUAL: Final = "COLUMNS_UNEQUAL"
-MEMO_INVALID: Final = "MEMO_INVALID"
 NEGATIVE_INITIAL_BALANCE: Final = "NEGATIVE_INITIAL_BALANCE"
-REFERENCE_INVALID: Final = "REFERENCE_INVALID"
 REQUEST_ID_INVALID: Final = "REQUEST_ID_INVALID"
-REVERSES_INVALID: Final = "REVERSES_INVALID"
 SAME_ACCOUNT: Final = "SAME_ACCOUNT"
 SYSTEM_ACCOUNT: Final = "SYSTEM_ACCOUNT"
 TIME_NOT_NANOSECONDS: Final = "TIME_NOT_NANOSECONDS"
@@ -112,14 +110,15 @@ def validate_tx_id(tx_id: str) -> Refusal | None:
     return None
 
 
-def validate_memo(memo: str) -> Refusal | None:
-    """Return why this memo is refused (K19), or None."""
-    return _validate_text("memo", memo, MEMO_BYTES_MAX, MEMO_INVALID)
-
-
-def validate_reference(reference: str) -> Refusal | None:
-    """Return why this reference is refused (K19), or None."""
-    return _validate_text("reference", reference, REFERENCE_BYTES_MAX, REFERENCE_INVALID)
+def validate_value(column: Column, value: Any) -> Refusal | None:
+    """Return why this value of an optional column is refused (K19), or None."""
+    if values_well_formed(column, (value,)):
+        return None
+    if column.kind is Kind.NUMBER:
+        fault = f"must be 0 to {column.limit}"
+    else:
+        fault = f"{_quoted(value)} must be at most {column.limit} bytes of UTF-8 without control characters"
+    return _refuse(f"{column.name.upper()}_INVALID", f"{column.name} {fault}", limit=str(column.limit))
 
 
 def validate_time(field: str, time_ns: int) -> Refusal | None:
@@ -138,7 +137,7 @@ def validate_time(field: str, time_ns: int) -> Refusal | None:
 
 def rows_well_formed(command: SubmitTransfers) -> bool:
     """Whether all rows are valid. The columns must have equal lengths."""
-    amounts = command.amounts
+    amounts, optional = command.amounts, command.optional
     if not amounts:
         return True
     accounts = [*command.sources, *command.targets]
@@ -147,9 +146,7 @@ def rows_well_formed(command: SubmitTransfers) -> bool:
         and True not in map(eq, command.sources, command.targets)
         and ids_well_formed([*command.tx_ids, *accounts])
         and not _names_system_account(accounts)
-        and (not command.memos or texts_well_formed(command.memos, MEMO_BYTES_MAX))
-        and (not command.references or texts_well_formed(command.references, REFERENCE_BYTES_MAX))
-        and (not command.reverses or texts_well_formed(command.reverses, ID_BYTES_MAX))
+        and (not optional or all(values_well_formed(BY_NAME[name], optional[name]) for name in optional))
     )
 
 
@@ -161,6 +158,13 @@ def malformed_rows(command: SubmitTransfers) -> list[bool]:
 def ids_well_formed(ids: Sequence[str]) -> bool:
     """Whether all ids are valid (K5)."""
     return all(ids) and texts_well_formed(ids, ID_BYTES_MAX)
+
+
+def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
+    """Whether these values, of which there is at least one, are valid in an optional column."""
+    if column.kind is Kind.NUMBER:
+        return bool(0 <= min(values) <= max(values) <= column.limit)
+    return texts_well_formed(values, column.limit)
 
 
 def texts_well_formed(texts: Sequence[str], bytes_max: int) -> bool:
@@ -184,16 +188,14 @@ def _names_system_account(accounts: Sequence[str]) -> bool:
 
 
 def _refuse_row(command: SubmitTransfers, row: int, first_row: int) -> Refusal:
-    tx_id, source, target, amount, memo, reference, reverses = command.row(row)
+    tx_id, source, target, amount, optional = command.row(row)
     refusal = (
         validate_tx_id(tx_id)
         or validate_account_id(source, system_allowed=False)
         or validate_account_id(target, system_allowed=False)
         or _validate_amount(amount)
         or _validate_pair(source, target)
-        or validate_memo(memo)
-        or validate_reference(reference)
-        or _validate_text("reverses", reverses, ID_BYTES_MAX, REVERSES_INVALID)
+        or next(filter(None, [validate_value(one, optional.get(one.name, one.empty)) for one in OPTIONAL]), None)
     )
     assert refusal is not None, f"row {row} is malformed, but no rule refuses it"
     number = first_row + row
@@ -230,13 +232,6 @@ def _validate_request_id(request_id: str | None) -> Refusal | None:
     if request_id is not None and not ids_well_formed((request_id,)):
         return _refuse(REQUEST_ID_INVALID, f"request_id {_quoted(request_id)} {_ID_SHAPE}", request_id=request_id)
     return None
-
-
-def _validate_text(field: str, text: str, bytes_max: int, reason: str) -> Refusal | None:
-    if texts_well_formed((text,), bytes_max):
-        return None
-    shape = f"must be at most {bytes_max} bytes of UTF-8 without control characters"
-    return _refuse(reason, f"{field} {_quoted(text)} {shape}", limit=str(bytes_max))
 
 
 def _refuse(reason: str, message: str, **ids: str) -> Refusal:

@@ -16,6 +16,7 @@ from typing import Final
 import attrs
 from google.protobuf.message import DecodeError
 
+from bankd.core.columns import BY_NAME
 from bankd.core.ledger.bundles import SHARED_READ, join_transfers, split_outcome
 from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
 from bankd.core.replica.core import Replica
@@ -33,7 +34,7 @@ BUNDLE_CALLS_MAX: Final = 256  # they take a few milliseconds
 # In all bundles. One turn may answer them all, while other reads are answered in slices.
 BALANCES_WAITING_MAX: Final = 512
 
-_ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", "memo", "reference", "reverses")
+_ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", *BY_NAME)
 _ACCOUNT: Final = attrgetter("account.id")
 _ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
 

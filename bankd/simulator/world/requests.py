@@ -31,7 +31,9 @@ def encoded(request: Request) -> tuple[Method, bytes]:
         case Open(account=account, balance=balance, request_id=request_id):
             return Method.CREATE_ACCOUNT, client_codec.encode_create_account(account, balance, request_id)
         case Move():
-            return Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(*attrs.astuple(request, recurse=False))
+            required = (request.tx_ids, request.sources, request.targets, request.amounts)
+            optional = {"memo": request.memos, "reference": request.references, "reverses": request.reverses}
+            return Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(*required, optional)
         case Balance(account=account, mode=mode):
             return Method.GET_BALANCE, client_codec.encode_get_balance(account, mode)
         case OutcomeOf(tx_id=tx_id, mode=mode):

@@ -23,13 +23,14 @@ A file is called `<number>-<content id>.rows`, or `.requests`: the number, from 
 import hashlib
 import re
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from struct import Struct
-from typing import Final
+from typing import Any, Final
 
 import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
+from bankd.core.columns import OPTIONAL, Kind
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
@@ -52,6 +53,12 @@ _FOOTER: Final = Struct("<II8s")
 HEAD_BYTES: Final = _HEAD.size
 FOOTER_BYTES: Final = _FOOTER.size
 
+# How the values of an optional column are written, and how they are read.
+_CODECS: Final[Mapping[Kind, tuple[Callable[[list[Any]], bytes], Callable[[ColumnReader], Texts | Ids | Numbers]]]] = {
+    Kind.TEXT: (encode_texts, ColumnReader.texts),
+    Kind.ID: (encode_ids, ColumnReader.ids),
+    Kind.NUMBER: (encode_numbers, ColumnReader.numbers),
+}
 _INVALID_ACCOUNT: Final = int(TransferStatus.COMMITTED_INVALID_ACCOUNT)
 _NAME: Final = re.compile(rf"\d{{10}}-([0-9a-f]{{32}})(?:{'|'.join(map(re.escape, SUFFIXES.values()))})", re.ASCII)
 
@@ -87,29 +94,27 @@ def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
         encode_numbers(rows.statuses),
         encode_numbers(rows.available),
         encode_texts(unknown),
-        encode_numbers(list(rows.memos)),
-        encode_texts(list(rows.memos.values())),
-        encode_numbers(list(rows.references)),
-        encode_texts(list(rows.references.values())),
-        encode_numbers(list(rows.reverses)),
-        encode_ids(list(rows.reverses.values())),
     ]
+    for column in OPTIONAL:
+        values, (encode, _) = rows.optional.get(column.name, {}), _CODECS[column.kind]
+        columns += (encode_numbers(list(values)), encode(list(values.values())))
     return b"".join(columns)
 
 
 @attrs.define(eq=False)
 class SparseColumn:
-    """Texts that few rows have."""
+    """An optional column: the places of the rows that have a value, and these values."""
 
     places: Numbers
-    texts: Texts | Ids
+    values: Texts | Ids | Numbers
 
-    def get(self, row: int) -> str:
+    def get(self, row: int) -> Any:
+        """Return the value of a row of the block, or None if it has none."""
         place = self.places.find(row)
-        return "" if place is None else self.texts[place]
+        return None if place is None else self.values[place]
 
-    def by_row(self) -> dict[int, str]:
-        return dict(zip(self.places.values(), self.texts.values(), strict=True)) if len(self.places) else {}
+    def by_row(self) -> dict[int, Any]:
+        return dict(zip(self.places.values(), self.values.values(), strict=True))
 
 
 @attrs.define(eq=False)
@@ -130,9 +135,7 @@ class HistoryBlock:
     statuses: bytes
     available: Numbers
     unknown: Texts
-    memos: SparseColumn
-    references: SparseColumn
-    reverses: SparseColumn
+    optional: Mapping[str, SparseColumn]  # those in which a row has a value, by name
 
     def __len__(self) -> int:
         return len(self.statuses)
@@ -150,9 +153,7 @@ class HistoryBlock:
             statuses=self.statuses,
             available=array("q", self.available.values()),
             unknown_pairs=list(zip(unknown[::2], unknown[1::2], strict=True)),
-            memos=self.memos.by_row(),
-            references=self.references.by_row(),
-            reverses=self.reverses.by_row(),
+            optional={name: column.by_row() for name, column in self.optional.items()},
         )
 
     def run_of(self, row: int) -> int:
@@ -182,9 +183,7 @@ class HistoryBlock:
             index=LogIndex(self.indexes[run]),
             time_ns=TimeNs(self.times[run]),
             available=available,
-            memo=self.memos.get(row),
-            reference=self.references.get(row),
-            reverses=self.reverses.get(row),
+            optional={name: value for name, column in self.optional.items() if (value := column.get(row))},
             missing=missing,
         )
         return FiledTransfer(source, target, record)
@@ -198,20 +197,21 @@ def decode_block(data: bytes, first_row: int) -> HistoryBlock:
     sources, targets, amounts = reader.numbers(), reader.numbers(), reader.numbers()
     statuses, available = reader.small_numbers(), reader.numbers()
     unknown = reader.texts()
-    memos = SparseColumn(reader.numbers(), reader.texts())
-    references = SparseColumn(reader.numbers(), reader.texts())
-    reverses = SparseColumn(reader.numbers(), reader.ids())
+    optional = {}
+    for column in OPTIONAL:
+        places, values = reader.numbers(), _CODECS[column.kind][1](reader)
+        _require(places.count == len(values), "texts")
+        if places.count:
+            optional[column.name] = SparseColumn(places, values)
     reader.end()
     block = HistoryBlock(
-        first_row, first_rows, indexes, times, ids, sources, targets, amounts, statuses, available, unknown, memos, references, reverses
-    )  # fmt: skip
+        first_row, first_rows, indexes, times, ids, sources, targets, amounts, statuses, available, unknown, optional
+    )
     rows = len(statuses)
     _require(0 < rows <= ROWS_MAX and {len(ids), len(sources), len(targets), len(amounts)} == {rows}, "rows")
     _require(len(first_rows) == len(indexes) == len(times) > 0 == first_rows[0] - first_row, "runs")
     _require(len(available) == _count(statuses, *WITH_AVAILABLE), "balances")
     _require(len(unknown) == 2 * _count(statuses, _INVALID_ACCOUNT), "unknown accounts")
-    for column in (memos, references, reverses):
-        _require(len(column.places) == len(column.texts), "texts")
     return block
 
 

@@ -11,6 +11,7 @@ import pytest
 from bankctl import export_file
 from bankctl.batch.reader import BatchInvalid, read_batch
 from bankctl.commands import export
+from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -56,6 +57,17 @@ def test_a_file_that_was_cut_anywhere_is_continued_without_a_gap_or_a_repeat(ask
         file.write_bytes(whole[:size])
         assert ask(f"export {file}{account}").exit is Exit.OK
         assert file.read_bytes() == whole, f"cut after {size} bytes"
+
+
+def test_a_csv_file_keeps_its_columns_when_the_program_has_one_more(ask, file, tmp_path, monkeypatch):
+    ask(f"export {file}")
+    ask("transfer acct1 acct2 0.01 --tx-id new")
+    ask(f"export {tmp_path}/whole.csv")
+    monkeypatch.setattr(export, "CHANGES", (*export.CHANGES, Column("added", TEXT)))
+    assert ask(f"export {file}").exit is Exit.OK
+    assert file.read_bytes() == (tmp_path / "whole.csv").read_bytes()
+    ask(f"export {file} --force")
+    assert "added" in rows_of(file)[0]
 
 
 def test_a_later_run_adds_what_is_new(ask, file):
@@ -246,7 +258,9 @@ def test_ids_and_texts_of_an_export_are_taken_exactly(ask, server, tmp_path, for
     file = tmp_path / f"history.{form}"
     ask(f"export {file}")
     payments = read_batch(file.read_bytes(), form)[len(PAID) :]
-    assert [(row.tx_id, row.memo, row.reference) for row in payments] == [(text, text, text) for text in texts]
+    assert [(row.tx_id, row.optional["memo"], row.optional["reference"]) for row in payments] == [
+        (text, text, text) for text in texts
+    ]
 
 
 def test_a_file_of_the_other_account_is_refused_though_its_last_line_is_the_same(ask, file):

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import attrs
 
+from bankd.core.columns import to_columns
 from bankd.core.ledger.commands import (
     AccountCreated,
     Command,
@@ -30,6 +31,7 @@ Row = (
     | tuple[str, str, str, int, str, str, str]
 )
 
+TEXTS = ("memo", "reference", "reverses")
 WORDS = {
     TransferStatus.COMMITTED_OK: "ok",
     TransferStatus.COMMITTED_INSUFFICIENT_FUNDS: "insufficient funds",
@@ -42,13 +44,13 @@ WORDS = {
 
 
 def batch(*rows: Row) -> SubmitTransfers:
-    texts = [[str(row[place]) if len(row) > place else "" for row in rows] for place in (4, 5, 6)]
+    texts = [{name: text for name, text in zip(TEXTS, row[4:], strict=False) if text} for row in rows]
     return SubmitTransfers(
         [TxId(row[0]) for row in rows],
         [AccountId(row[1]) for row in rows],
         [AccountId(row[2]) for row in rows],
         [row[3] for row in rows],
-        *[column if any(column) else () for column in texts],
+        to_columns(texts),
     )
 
 

@@ -133,7 +133,7 @@ class Files:
 
 
 def matches(query, record):
-    has_text = query.text.lower() in record.memo.lower() or query.text.lower() in record.reference.lower()
+    has_text = any(query.text.lower() in record.optional.get(name, "").lower() for name in ("memo", "reference"))
     return has_text and (not query.statuses or record.status in query.statuses)
 
 
@@ -149,9 +149,7 @@ def filed_transfer(rows, entries):
         index=entries.indexes[0],
         time_ns=entries.times[0],
         available=rows.available[0] if rows.statuses[0] in WITH_AVAILABLE else None,
-        memo=rows.memos.get(0, ""),
-        reference=rows.references.get(0, ""),
-        reverses=rows.reverses.get(0, ""),
+        optional={name: values[0] for name, values in rows.optional.items()},
         missing=missing_accounts((source, target), rows.sources[0], rows.targets[0]) if source else (),
     )
     return FiledTransfer(rows.sources[0], rows.targets[0], record)

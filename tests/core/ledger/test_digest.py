@@ -79,7 +79,8 @@ def test_a_transfer_without_a_memo_has_the_digest_of_programs_that_know_no_memos
     """Those programs run in the same cluster until the end of an upgrade. This value comes from one of them."""
     assert digest_after(ENTRY).hex() == "7ce4c10f2d15cbf5c742d2700ed6e8ab"
     with_empty_memos = [
-        attrs.evolve(one, memos=[""] * len(one)) if isinstance(one, SubmitTransfers) else one for one in ENTRY
+        attrs.evolve(one, optional={"memo": [""] * len(one)}) if isinstance(one, SubmitTransfers) else one
+        for one in ENTRY
     ]
     assert digest_after(with_empty_memos) == digest_after(ENTRY)
 

@@ -91,7 +91,7 @@ def rows_of(blocks):
 def test_memos_are_counted_from_the_first_row_of_their_block():
     transfers = [block for block in large_bank().ledger.freeze().blocks() if isinstance(block, TransferRows)]
     memos = [{row: f"memo {first + row}" for row in range(ROWS_MAX) if (first + row) % 3} for first in (0, ROWS_MAX)]
-    assert [block.memos for block in transfers[:2]] == memos
+    assert [block.optional["memo"] for block in transfers[:2]] == memos
 
 
 def test_a_frozen_state_stays_as_it_was_whatever_is_applied_between_its_blocks():

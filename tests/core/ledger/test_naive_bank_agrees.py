@@ -36,12 +36,17 @@ entries = st.lists(st.lists(commands, max_size=4), max_size=12)
 OPENED = [create("a", 100), create("b", 100)]
 
 
+def texts_in(optional):
+    return [optional.get(name, "") for name in ("memo", "reference", "reverses")]
+
+
 def naive_answers(naive, command):
     match command:
         case CreateAccount(account, initial, request_id):
             return [naive.create(account, initial, request_id)]
         case SubmitTransfers():
-            return [naive.transfer(*row) for row in command.rows()]
+            rows = map(command.row, range(len(command)))
+            return [naive.transfer(*required, *texts_in(optional)) for *required, optional in rows]
         case _:
             return ["malformed"]
 
@@ -78,7 +83,7 @@ def test_a_recorded_transfer_is_read_back_as_it_was_first_answered(drawn):
         first_index |= {id_: real.ledger.applied_index for id_ in naive.transfers if id_ not in first_index}
     for tx_id, (fields, answer) in naive.transfers.items():
         record = real.status(tx_id)
-        assert (record.source, record.target, record.amount, record.memo, record.reference, record.reverses) == fields
+        assert (record.source, record.target, record.amount, *texts_in(record.optional)) == fields
         returned = naive.reversals(tx_id)
         assert (record.reversed, record.reversals) == (sum(returned.values()), tuple(returned))
         assert said_of(record.status, record.available) == answer

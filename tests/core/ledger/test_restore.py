@@ -153,14 +153,14 @@ WRONG = [
     (TRANSFERS, {"unknown_pairs": [("a", "a"), ("x", "y")]}, "do not fit the account numbers"),
     (TRANSFERS, {"unknown_pairs": [("a", "@nobody"), ("x", "y")]}, "a system account"),
     (TRANSFERS, {"unknown_pairs": [("a", ""), ("x", "y")]}, "a malformed id"),
-    (TRANSFERS, {"memos": {1: "rent", 5: "food"}}, None),
-    (TRANSFERS, {"memos": {6: "rent"}}, "memos out of order"),
-    (TRANSFERS, {"memos": {2: "rent", 1: "food"}}, "memos out of order"),
-    (TRANSFERS, {"memos": {1: ""}}, "a malformed memo"),
-    (TRANSFERS, {"memos": {1: "m" * 257}}, "a malformed memo"),
-    (TRANSFERS, {"references": {1: "r" * 129}}, "a malformed reference"),
-    (TRANSFERS, {"reverses": {6: "t1"}}, "reversals out of order"),
-    (TRANSFERS, {"reverses": {4: "t1"}}, "a reversal that was not possible"),
+    (TRANSFERS, {"optional": {"memo": {1: "rent", 5: "food"}}}, None),
+    (TRANSFERS, {"optional": {"memo": {6: "rent"}}}, "memos out of order"),
+    (TRANSFERS, {"optional": {"memo": {2: "rent", 1: "food"}}}, "memos out of order"),
+    (TRANSFERS, {"optional": {"memo": {1: ""}}}, "a malformed memo"),
+    (TRANSFERS, {"optional": {"memo": {1: "m" * 257}}}, "a malformed memo"),
+    (TRANSFERS, {"optional": {"reference": {1: "r" * 129}}}, "a malformed reference"),
+    (TRANSFERS, {"optional": {"reverses": {6: "t1"}}}, "reversals out of order"),
+    (TRANSFERS, {"optional": {"reverses": {4: "t1"}}}, "a reversal that was not possible"),
 ]
 
 

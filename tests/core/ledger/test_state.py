@@ -20,7 +20,7 @@ garbage = st.one_of(
         st.lists(any_text.map(AccountId), max_size=3),
         st.lists(any_text.map(AccountId), max_size=3),
         st.lists(any_int, max_size=3),
-        st.lists(any_text, max_size=3),
+        st.dictionaries(st.just("memo"), st.lists(any_text, max_size=3)),
     ),
     st.lists(st.tuples(any_text, any_text, any_text, any_int, any_text), max_size=4).map(lambda drawn: batch(*drawn)),
 )
@@ -45,7 +45,7 @@ def test_every_command_gets_an_outcome_whatever_it_holds(entries):
         SubmitTransfers(["t"], [], [], []),
         SubmitTransfers(["t"], ["a"], ["b"], [1, 2]),
         SubmitTransfers([], [], [], [1]),
-        SubmitTransfers(["t"], ["a"], ["b"], [1], ["one", "two"]),
+        SubmitTransfers(["t"], ["a"], ["b"], [1], {"memo": ["one", "two"]}),
     ],
 )
 def test_a_command_without_rows_is_malformed_and_its_neighbours_are_not(command):

@@ -129,7 +129,7 @@ def test_a_memo_belongs_to_its_own_transfer_and_to_what_a_retry_must_repeat(bank
         ),
         batch(("t6", "a", "b", 1)),
     )
-    assert {id_: bank.status(id_).memo for id_ in ("t1", "t2", "t4", "t5", "t6")} == {
+    assert {id_: bank.status(id_).optional.get("memo", "") for id_ in ("t1", "t2", "t4", "t5", "t6")} == {
         "t1": "", "t2": "rent", "t4": "", "t5": "food", "t6": "",
     }  # fmt: skip
     assert said(bank.submit(("t2", "a", "b", 1, "rent"), ("t2", "a", "b", 1), ("t7", "a", "b", 1, "tax"))) == [
@@ -137,4 +137,4 @@ def test_a_memo_belongs_to_its_own_transfer_and_to_what_a_retry_must_repeat(bank
         "conflict",
         "ok",
     ]
-    assert bank.status("t7").memo == "tax"
+    assert bank.status("t7").optional.get("memo", "") == "tax"

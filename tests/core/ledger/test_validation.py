@@ -79,8 +79,8 @@ def test_an_id_passes_exactly_when_the_naive_bank_says_so(id_):
         (("t", "a", "b" * 129, 1), validation.ACCOUNT_ID_INVALID),
         (("t", "@opening", "b", 1), validation.SYSTEM_ACCOUNT),
         (("t", "a", "@", 1), validation.SYSTEM_ACCOUNT),
-        (("t", "a", "b", 1, "m" * 257), validation.MEMO_INVALID),
-        (("t", "a", "b", 1, "two\nlines"), validation.MEMO_INVALID),
+        (("t", "a", "b", 1, "m" * 257), "MEMO_INVALID"),
+        (("t", "a", "b", 1, "two\nlines"), "MEMO_INVALID"),
     ],
 )
 @pytest.mark.parametrize("place", [0, 2, 4])

@@ -473,7 +473,9 @@ def test_reversals_take_more_of_a_slice_than_other_transfers():  # P05
         group = led(reads=dict.fromkeys((N1, N2, N3), CLUSTER_VERSION_NEWEST))
         group.pass_ticks(N1, 2)
         paid = [[f"t{entry}-{row}" for row in range(200)] for entry in range(200)]
-        rows = [(ids, ["a"] * 200, ["b"] * 200, [1] * 200, (), (), ["none"] * 200 if reverses else ()) for ids in paid]
+        rows = [
+            (ids, ["a"] * 200, ["b"] * 200, [1] * 200, {"reverses": ["none"] * 200} if reverses else {}) for ids in paid
+        ]
         follower = follower_with_backlog(group, [SubmitTransfers(*columns) for columns in rows], CLUSTER_VERSION_NEWEST)
         group.carry_out(N2)  # which writes them
         before = follower.ledger.applied_index

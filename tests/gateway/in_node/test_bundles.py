@@ -97,10 +97,10 @@ async def test_transfers_that_come_together_are_one_request_and_keep_their_texts
         answered = callers.health.node.counters.answered
         assert (answered[Method.SUBMIT_TRANSFERS], answered[Method.TRANSFER]) == (1, 0)
         records = [callers.health.node.replica.ledger._transfers.find(f"t{number}") for number in range(3)]
-        assert [(one.source, one.target, one.amount, one.memo, one.reference) for one in records] == [
-            ("a", "b", 1, "", ""),
-            ("a", "b", 2, "rent", "R-7"),
-            ("a", "b", 3, "", ""),
+        assert [(one.source, one.target, one.amount, one.optional) for one in records] == [
+            ("a", "b", 1, {}),
+            ("a", "b", 2, {"memo": "rent", "reference": "R-7"}),
+            ("a", "b", 3, {}),
         ]
 
 

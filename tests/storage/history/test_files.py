@@ -50,9 +50,7 @@ def eventful(first_row=0):
         statuses=bytes([OK, NO_FUNDS, NO_ACCOUNT, NO_ACCOUNT, NO_FUNDS, OK, OK]),
         available=array("q", [55, 0]),
         unknown_pairs=[("alice", "bill"), ("x", "y")],
-        memos={0: "rent", 5: "Übertrag"},
-        references={5: "RF18"},
-        reverses={6: UUID7},
+        optional={"memo": {0: "rent", 5: "Übertrag"}, "reference": {5: "RF18"}, "reverses": {6: UUID7}},
     )
     entries = EntryRows(
         array("Q", [first_row, first_row + 3]), array("Q", [12, 14]), array("Q", [1_766_000_000_000_000_000, 2**63])
@@ -101,9 +99,11 @@ def crowded(first_row):
         statuses=statuses,
         available=array("q", [draw.randint(0, 10**9) for status in statuses if status in (NO_FUNDS, NO_REVERSAL)]),
         unknown_pairs=[(f"from {row}", f"to {row}") for row in range(statuses.count(NO_ACCOUNT))],
-        memos=texts[0],
-        references=texts[1],
-        reverses={row: rows.ids[row - 1] for row in range(1, ROWS_MAX, 3)},
+        optional={
+            "memo": texts[0],
+            "reference": texts[1],
+            "reverses": {row: rows.ids[row - 1] for row in range(1, ROWS_MAX, 3)},
+        },
     )
     firsts = [first_row, *sorted(draw.sample(range(first_row + 1, first_row + ROWS_MAX), 40))]
     moments = sorted(draw.sample(range(10**6), len(firsts)))
@@ -154,7 +154,7 @@ def test_every_field_of_a_transfer_is_read_back():
     assert (block.entries(), block.rows()) == (entries, rows)
     read = [block.transfer(first_row + row) for row in range(7)]
     assert read[5] == FiledTransfer(
-        2, 3, TransferRecord("x" * 128, "", "", 7, OK, 14, 2**63, memo="Übertrag", reference="RF18")
+        2, 3, TransferRecord("x" * 128, "", "", 7, OK, 14, 2**63, optional={"memo": "Übertrag", "reference": "RF18"})
     )
     assert [one.record.available for one in read] == [None, 55, None, None, 0, None, None]
     assert [(one.record.source, one.record.target) for one in read[1:5]] == [
@@ -196,9 +196,7 @@ def transfers(entries, rows):
             TransferStatus(status),
             *moment,
             available=next(available) if status in (NO_FUNDS, NO_REVERSAL) else None,
-            memo=rows.memos.get(place, ""),
-            reference=rows.references.get(place, ""),
-            reverses=rows.reverses.get(place, ""),
+            optional={name: values[place] for name, values in rows.optional.items() if place in values},
             missing=tuple(
                 id_ for id_, number in zip(pair, numbers, strict=True) if status == NO_ACCOUNT and not number
             ),

@@ -11,20 +11,21 @@ in the head. Transfers name accounts by these numbers. Entries name their first 
 If there are history files, they have the requests and the transfers before the first ones here.
 
 Invariant: the columns of a block have equal lengths, except `available` and `unknown_pairs`, which have one value for
-each row with a status that needs it, and the optional texts.
+each row with a status that needs it, and the optional columns.
 """
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import IntEnum, unique
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
+from bankd.core.columns import NO_VALUES
 from bankd.types import AccountId, LogIndex, TimeNs, TxId
 
-# A block of so many rows has less than 512 KiB even with the longest ids and texts, and usually 25 KB. Making and encoding one takes
-# 0.2 ms, which hardly delays a commit (snapshot/manager.py).
+# A block of so many rows has less than 512 KiB even with the longest ids and texts, and usually 25 KB. Making and
+# encoding one takes 0.2 ms, which hardly delays a commit.
 ROWS_MAX: Final = 512
 
 
@@ -111,10 +112,13 @@ class TransferRows:
     statuses: bytes  # one TransferStatus for each row
     available: "array[int]"  # for each row with a status in WITH_AVAILABLE: see `RowDetail`
     unknown_pairs: list[tuple[AccountId, AccountId]]  # for each row with COMMITTED_INVALID_ACCOUNT: both ids
-    # By row of this block, in order; most rows have none.
-    memos: dict[int, str] = attrs.field(factory=dict)
-    references: dict[int, str] = attrs.field(factory=dict)
-    reverses: dict[int, str] = attrs.field(factory=dict)  # the id of the transfer that the row reverses
+    # The optional columns in which a row has a value, by name. Each has its values by row of this block, in order.
+    optional: Mapping[str, Mapping[int, Any]] = NO_VALUES
+
+    @property
+    def reverses(self) -> Mapping[int, str]:
+        """The ids of the transfers that rows of this block reverse, by row."""
+        return self.optional.get("reverses", {})
 
 
 Block = StateHead | AccountRows | RequestRows | EntryRows | TransferRows

@@ -45,7 +45,5 @@ def named(transfer: FiledTransfer, account_ids: Sequence[AccountId]) -> Transfer
         index=record.index,
         time_ns=record.time_ns,
         available=record.available,
-        memo=record.memo,
-        reference=record.reference,
-        reverses=record.reverses,
+        optional=record.optional,
     )

@@ -25,13 +25,14 @@ from typing import Final
 
 import attrs
 
+from bankd.core.columns import BY_NAME, SEARCHED
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack, named
-from bankd.core.ledger.state.sparse_texts import SparseTexts
+from bankd.core.ledger.state.sparse_column import SparseColumn
 from bankd.core.ledger.state.transfer_index import TransferIndex
 from bankd.types import REVERSALS_MAX, AccountId, LogIndex, TimeNs, TransferStatus, TxId
 
@@ -84,9 +85,9 @@ class Transfers:
     _statuses: bytearray = attrs.field(init=False, factory=bytearray)
     _available: dict[int, int] = attrs.field(init=False, factory=dict)
     _unknown_pairs: dict[int, tuple[AccountId, AccountId]] = attrs.field(init=False, factory=dict)
-    _memos: SparseTexts = attrs.field(init=False, factory=SparseTexts)
-    _references: SparseTexts = attrs.field(init=False, factory=SparseTexts)
-    _reverses: SparseTexts = attrs.field(init=False, factory=SparseTexts)
+    _optional: dict[str, SparseColumn] = attrs.field(
+        init=False, factory=lambda: {name: SparseColumn() for name in BY_NAME}
+    )
     _reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
     changes: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
     read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
@@ -97,7 +98,7 @@ class Transfers:
     @property
     def reversal_count(self) -> int:
         """The number of reversals that are in memory, whatever their outcome."""
-        return len(self._reverses.texts)
+        return len(self._optional["reverses"].values)
 
     def __len__(self) -> int:
         """How many were ever recorded."""
@@ -128,13 +129,13 @@ class Transfers:
             del self._available[begin + row]
         for row in places(statuses, _INVALID_ACCOUNT):
             del self._unknown_pairs[begin + row]
-        self._memos.forget(end)
-        self._references.forget(end)
-        for row, original in self._reverses.forget(end).items():
-            if statuses[row - begin] == _OK:
-                self._reversals[original].remove(row)
+        for row, original in self._optional["reverses"].block(begin, end).items():
+            if statuses[row] == _OK:
+                self._reversals[original].remove(begin + row)
                 if not self._reversals[original]:
                     del self._reversals[original]
+        for optional in self._optional.values():
+            optional.forget(end)
         self.runs.forget(end)
         forgotten = self.index.forget(end)
         for column in (self._sources, self._targets, self._amounts, self._statuses):
@@ -173,7 +174,7 @@ class Transfers:
             return  # only retries: an entry without rows would make the bisection longer
         self.runs.append(len(self), index, time_ns)
         self._append(rows)
-        possible = not rows.reverses or self._add_reversals(rows)
+        possible = not rows.optional or self._add_reversals(rows)
         assert possible, "a reversal returned more than was left"
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"
 
@@ -195,12 +196,8 @@ class Transfers:
         if rows.unknown_pairs:
             refused = places(rows.statuses, _INVALID_ACCOUNT)
             self._unknown_pairs.update(zip([first + row for row in refused], rows.unknown_pairs, strict=True))
-        if rows.memos:
-            self._memos.extend(first, rows.memos)
-        if rows.references:
-            self._references.extend(first, rows.references)
-        if rows.reverses:
-            self._reverses.extend(first, rows.reverses)
+        for name, values in rows.optional.items():
+            self._optional[name].extend(first, values)
 
     def _add_reversals(self, rows: TransferRows) -> bool:
         """Count the reversals among the last rows that were appended. Return whether each was possible, as far as its original is known."""
@@ -247,7 +244,8 @@ class Transfers:
         else:
             place = row - self.index.base
             source, target, amount = self._sources[place], self._targets[place], self._amounts[place]
-            tx_id, can_be_reversed = self.index.ids[place], self._statuses[place] == _OK and not self._reverses.at(row)
+            tx_id = self.index.ids[place]
+            can_be_reversed = self._statuses[place] == _OK and not self._optional["reverses"].at(row)
         if not can_be_reversed:
             return None
         returned, count = self.read_back.returned.get(tx_id, (0, 0))
@@ -284,9 +282,7 @@ class Transfers:
             index=index,
             time_ns=time_ns,
             available=self._available.get(row),
-            memo=self._memos.at(row),
-            reference=self._references.at(row),
-            reverses=self._reverses.at(row),
+            optional={name: value for name, one in self._optional.items() if one.rows and (value := one.at(row))},
             missing=missing_accounts((source, target), self._sources[place], self._targets[place]),
         )
 
@@ -304,9 +300,7 @@ class Transfers:
             statuses=statuses,
             available=array("q", [self._available[begin + row] for row in places(statuses, *WITH_AVAILABLE)]),
             unknown_pairs=[self._unknown_pairs[begin + row] for row in places(statuses, _INVALID_ACCOUNT)],
-            memos=self._memos.block(begin, end),
-            references=self._references.block(begin, end),
-            reverses=self._reverses.block(begin, end),
+            optional={name: values for name, one in self._optional.items() if (values := one.block(begin, end))},
         )
 
     def first_row_at(self, time_ns: int) -> int:
@@ -340,12 +334,14 @@ class Transfers:
         return (row for row in rows if statuses[row - base] in wanted)
 
     def with_text(self, rows: Iterable[int], text: str) -> Iterator[int]:
-        """Yield the rows whose memo or reference contains a text, in upper or lower case."""
+        """Yield the rows that have this text in a searched column, in upper or lower case."""
         text = text.casefold()
-        memo_at, reference_at = self._memos.at, self._references.at
+        searched = [self._optional[name].at for name in SEARCHED]
         for row in rows:
-            if text in memo_at(row).casefold() or text in reference_at(row).casefold():
-                yield row
+            for value_at in searched:
+                if text in (value_at(row) or "").casefold():
+                    yield row
+                    break
 
 
 def missing_accounts(pair: tuple[AccountId, AccountId], source: int, target: int) -> tuple[AccountId, ...]:

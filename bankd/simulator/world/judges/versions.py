@@ -134,4 +134,4 @@ def _has_texts(entry: Entry) -> bool:
     """Whether a program that reads the newest version finds optional texts in this entry, if it ignores the version."""
     newest = encode_batch_head(TimeNs(0), CLUSTER_VERSION_NEWEST) + entry.body[HEAD_BYTES:]
     commands = [command for command in decode_batch(newest).commands if isinstance(command, SubmitTransfers)]
-    return any(command.memos or command.references or command.reverses for command in commands)
+    return any(command.optional for command in commands)

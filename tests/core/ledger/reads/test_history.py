@@ -87,7 +87,7 @@ def test_pages_have_exactly_the_transfers_that_match_in_their_order(small, drawn
         and (not until_ns or one.time_ns < until_ns)
         and (not until_index or one.index <= until_index)
         and (not statuses or one.status in statuses)
-        and text.lower() in one.memo.lower()
+        and text.lower() in one.optional.get("memo", "").lower()
     ]
     newest_first, limit = data.draw(st.booleans()), data.draw(st.integers(1, 4))
     conditions = {"since_ns": since_ns, "until_ns": until_ns, "until_index": until_index, "statuses": statuses}

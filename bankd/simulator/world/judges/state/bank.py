@@ -25,7 +25,6 @@ from bankd.core.ledger.commands import (
     RequestConflict,
     RowDetail,
     SubmitTransfers,
-    TransferFields,
     TransferRecord,
     TransfersDone,
 )
@@ -51,7 +50,9 @@ ID_BYTES: Final = range(1, 129)
 MEMO_BYTES_MAX: Final = 256
 REFERENCE_BYTES_MAX: Final = 128
 REVERSALS_MAX: Final = 100
-TEXTS_SINCE: Final = {"memos": 2, "references": 4, "reverses": 4}  # the cluster version that brought each column
+TEXTS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4}  # the cluster version that brought each column
+
+Row = tuple[TxId, AccountId, AccountId, int, str, str, str]
 
 
 @attrs.frozen
@@ -146,7 +147,7 @@ class Bank:
 
     # Rules
 
-    def _repeated(self, row: TransferFields) -> tuple[int, RowDetail | None]:
+    def _repeated(self, row: Row) -> tuple[int, RowDetail | None]:
         """The outcome of a transfer with an id that is malformed, or that was used before."""
         if not self._is_good_row(row):
             return ROW_MALFORMED, None
@@ -156,8 +157,8 @@ class Bank:
             "from": first.source == source,
             "to": first.target == target,
             "amount": first.amount == amount,
-            "memo": first.memo == memo,
-            "reference": first.reference == reference,
+            "memo": first.optional.get("memo", "") == memo,
+            "reference": first.optional.get("reference", "") == reference,
             "reverses": first.reverses == reverses,
         }
         differs = tuple(field for field, same in fields.items() if not same)
@@ -178,7 +179,7 @@ class Bank:
 
     def _submit(self, command: SubmitTransfers) -> TransfersDone | Malformed:
         texts = [
-            getattr(command, name) if self._version >= since and getattr(command, name) else [""] * len(command.tx_ids)
+            (self._version >= since and command.optional.get(name)) or [""] * len(command.tx_ids)
             for name, since in TEXTS_SINCE.items()
         ]
         columns = (command.tx_ids, command.sources, command.targets, command.amounts, *texts)
@@ -193,7 +194,7 @@ class Bank:
                 details[place] = detail
         return TransfersDone(self.applied_index, self.time_ns, bytes(outcomes), details)
 
-    def _transfer(self, row: TransferFields) -> tuple[int, RowDetail | None]:
+    def _transfer(self, row: Row) -> tuple[int, RowDetail | None]:
         tx_id, source, target, amount, memo, reference, reverses = row
         if tx_id in self.transfers or not self._is_good_row(row):
             return self._repeated(row)
@@ -206,8 +207,9 @@ class Bank:
         }
         available = short.get(status)
         missing = tuple(account for account in (source, target) if account not in self.accounts)
+        texts = {name: text for name, text in zip(TEXTS_SINCE, (memo, reference, reverses), strict=True) if text}
         self.transfers[tx_id] = TransferRecord(
-            tx_id, source, target, amount, status, index, time_ns, available, memo, reference, reverses, missing=missing
+            tx_id, source, target, amount, status, index, time_ns, available, texts, missing=missing
         )
         if reverses and status is TransferStatus.COMMITTED_OK:
             self._reversals.setdefault(original, []).append(tx_id)
@@ -274,7 +276,7 @@ class Bank:
         self._set(account, initial)
         return AccountCreated(True, self.applied_index)
 
-    def _is_good_row(self, row: TransferFields) -> bool:
+    def _is_good_row(self, row: Row) -> bool:
         tx_id, source, target, amount, memo, reference, reverses = row
         good_ids = self._is_id(tx_id) and self._is_customer(source) and self._is_customer(target)
         good_texts = (

@@ -1,0 +1,175 @@
+"""What is written by hand agrees with the table of columns, and each optional column does what its line says."""
+
+import ast
+import inspect
+from pathlib import Path
+
+import attrs
+import pytest
+
+from bankctl.command_table import COMMANDS
+from bankctl.commands import transfers as transfer_commands
+from bankd.client import Transfer, TransferRequest
+from bankd.client.bank_operations import BankOperations
+from bankd.core import columns
+from bankd.core.columns import BY_NAME, OPTIONAL, REQUIRED, Column, Kind
+from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.ledger.queries import GetTransfer
+from bankd.core.ledger.restore import LedgerBuilder
+from bankd.core.ledger.state.blocks import EntryRows, TransferRows
+from bankd.core.ledger.validation import validate_transfers, validate_value
+from bankd.core.versions import NEW_FIELDS
+from bankd.pb import bank_pb2, ledger_pb2, snapshot_pb2
+from bankd.storage.history import format as history_format
+from bankd.wire import snapshot_rows
+from bankd.wire.hello import COLUMN_FEATURES, features_of
+from tests.core.ledger.bank import Bank, create
+
+ROOT = Path(__file__).resolve().parents[2]
+SIMPLE_BANKS = [ROOT / "tests/core/ledger/naive_bank.py", ROOT / "bankd/simulator/world/judges/state/bank.py"]
+GIVEN = [column for column in OPTIONAL if column.name != "reverses"]  # `reverse` fills that one in itself
+
+each_optional = pytest.mark.parametrize("column", OPTIONAL, ids=BY_NAME)
+
+
+def largest_value(column):
+    return column.limit if column.kind is Kind.NUMBER else "x" * column.limit
+
+
+def one_more(value):
+    return value + (1 if isinstance(value, int) else "x")
+
+
+def has_type_of(field, column):
+    return field.type == (field.TYPE_INT64 if column.kind is Kind.NUMBER else field.TYPE_STRING)
+
+
+# What is written by hand
+
+
+def test_batch_request_has_exactly_the_columns_of_the_table():
+    fields, table = ledger_pb2.SubmitTransfersRequest.DESCRIPTOR.fields, (*REQUIRED, *OPTIONAL)
+    assert [(one.number, one.name) for one in fields] == [(one.number, one.plural) for one in table]
+    assert all(map(has_type_of, fields, table))
+
+
+def test_single_request_has_exactly_the_columns_of_the_table():
+    assert set(bank_pb2.TransferRequest.DESCRIPTOR.fields_by_name) == {one.name for one in (*REQUIRED, *OPTIONAL)}
+
+
+@each_optional
+def test_every_message_about_a_transfer_has_the_column(column):
+    for message in (bank_pb2.TransferRequest, bank_pb2.GetTransferStatusResponse, ledger_pb2.Transfer):
+        assert has_type_of(message.DESCRIPTOR.fields_by_name[column.name], column)
+    in_snapshots = snapshot_pb2.Transfers.DESCRIPTOR.fields_by_name
+    assert has_type_of(in_snapshots[column.plural], column)
+    assert f"{column.noun}_rows" in in_snapshots
+
+
+def test_python_classes_have_the_columns_with_empty_defaults():
+    defaults = [(column.name, column.empty) for column in OPTIONAL]
+    assert [(field.name, field.default) for field in attrs.fields(TransferRequest)[len(REQUIRED) :]] == defaults
+    assert [(field.name, field.default) for field in attrs.fields(Transfer) if field.name in BY_NAME] == defaults
+
+
+@pytest.mark.parametrize("method", [BankOperations.transfer, BankOperations.try_transfer, BankOperations.reverse])
+def test_python_methods_take_the_columns_as_keywords(method):
+    keywords = {
+        one.name: one.default for one in inspect.signature(method).parameters.values() if one.kind is one.KEYWORD_ONLY
+    }
+    assert keywords == {"tx_id": None, "timeout_s": None} | {column.name: column.empty for column in GIVEN}
+
+
+@pytest.mark.parametrize("word", ["transfer", "reverse"])
+def test_bankctl_has_a_flag_for_each_column(word):
+    [command] = [command for command in COMMANDS if command.path == (word,)]
+    defaults = {flag.name: flag.parse(flag.default) for flag in command.flags if flag.name not in ("tx_id", "amount")}
+    assert defaults == {column.name: column.empty for column in GIVEN}
+    assert defaults.keys() <= inspect.signature(getattr(transfer_commands, word)).parameters.keys()
+
+
+@each_optional
+def test_nodes_announce_a_column_from_its_cluster_version_on(column):
+    assert column.since in NEW_FIELDS
+    assert features_of(column.since) & COLUMN_FEATURES[column.since]
+    assert not features_of(column.since - 1) & COLUMN_FEATURES[column.since]
+
+
+def test_no_two_columns_have_the_same_label_in_the_digest():
+    assert len({column.digest_label for column in OPTIONAL}) == len(OPTIONAL)
+
+
+@pytest.mark.parametrize("file", SIMPLE_BANKS, ids=lambda file: file.name)
+def test_the_simple_banks_do_not_use_the_table(file):
+    """They would share its mistakes. So would they through the ledger's validation, or the rows that a batch makes."""
+    nodes = list(ast.walk(ast.parse(file.read_text())))
+    imported = {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
+    imported |= {
+        f"{node.module}.{one.name}" for node in nodes if isinstance(node, ast.ImportFrom) for one in node.names
+    }
+    table_names = {"columns", "validation", "OPTIONAL", "REQUIRED", "BY_NAME", "later_fields"}
+    assert not {part for name in imported for part in name.split(".")} & table_names
+    assert not {node.attr for node in nodes if isinstance(node, ast.Attribute)} & {"row", "has_equal_columns"}
+
+
+# What follows from a line
+
+
+def rows_with(column, *values):
+    ids = [f"t{row}" for row in range(len(values))]
+    return SubmitTransfers(ids, ["a"] * len(ids), ["b"] * len(ids), [1] * len(ids), {column.name: values})
+
+
+def bank_with(column, value):
+    """Return a bank in which only the second of two transfers has a value."""
+    bank = Bank()
+    bank.apply(create("a", 5), create("b"), rows_with(column, column.empty, value))
+    return bank
+
+
+@each_optional
+def test_value_is_refused_beyond_its_limit(column):
+    assert validate_transfers(rows_with(column, column.empty, largest_value(column))) is None
+    refusal = validate_transfers(rows_with(column, column.empty, one_more(largest_value(column))))
+    assert refusal.reason == f"{column.name.upper()}_INVALID"
+    assert (refusal.metadata["row"], refusal.metadata["limit"]) == ("1", str(column.limit))
+
+
+@pytest.mark.parametrize(("value", "is_valid"), [(-1, False), (0, True), (9, True), (10, False)])
+def test_number_is_valid_from_zero_to_its_limit(value, is_valid):
+    refusal = validate_value(Column(99, "stars", "stars", Kind.NUMBER, 9, since=1), value)
+    assert refusal is None if is_valid else refusal.message == "stars must be 0 to 9"
+
+
+@each_optional
+def test_retry_without_the_value_is_a_conflict_if_the_column_is_compared(column):
+    bank = bank_with(column, largest_value(column))
+    [done] = bank.apply(rows_with(column, column.empty, column.empty))
+    assert done.details[0].repeated
+    assert done.details[1].differs == ((column.name,) if column.compared else ())
+
+
+@each_optional
+def test_value_changes_the_digest(column):
+    values = (column.empty, one_more(column.empty), largest_value(column))
+    assert len({bank_with(column, value).ledger.digest for value in values}) == len(values)
+
+
+@each_optional
+def test_value_comes_back_from_a_snapshot_and_from_a_history_file(column):
+    expected = [{}, {column.name: largest_value(column)}]
+    blocks = list(bank_with(column, largest_value(column)).ledger.freeze().blocks())
+    builder = LedgerBuilder()
+    for block in snapshot_rows.decode_blocks(b"".join(map(snapshot_rows.encode_block, blocks))):
+        builder.add(block)
+    restored = builder.finish()
+    assert [restored.read(GetTransfer(tx_id)).record.optional for tx_id in ("t0", "t1")] == expected
+    entries, rows = [block for block in blocks if isinstance(block, EntryRows | TransferRows)]
+    filed = history_format.decode_block(history_format.encode_block(entries, rows), 0)
+    assert [filed.transfer(row).record.optional for row in (0, 1)] == expected
+
+
+def test_columns_without_a_value_are_left_out():
+    assert columns.to_columns([{}, {"reference": "r"}]) == {"reference": ["", "r"]}
+    assert columns.by_row({"memo": ["", ""], "reference": ["", "r"]}) == {"reference": {1: "r"}}
+    assert columns.values_of(TransferRequest("a", "b", 1, reference="r")) == {"reference": "r"}
