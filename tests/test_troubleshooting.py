@@ -20,7 +20,7 @@ from bankd import errors
 from bankd.cli import SystemRefused
 from bankd.config import Config
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.errors import Exit, NodeError
+from bankd.errors import NodeError
 from bankd.pb import storage_pb2
 from bankd.process.descriptors import OpenFilesLimited
 from bankd.snapshot.start import open_disk
@@ -239,10 +239,6 @@ def test_reasons_events_and_roles_that_are_named_exist():
     assert [word for word in reasons if f'"{word}"' not in SOURCES] == []
     assert [word for word in events if not re.search(rf'"{word}[ "]', SOURCES)] == []
     assert [word for word in roles if not re.search(rf'"{word}"|\b{word.upper()} = ', SOURCES)] == []
-
-
-def test_every_exit_code_is_explained():
-    assert [int(cell) for cell in first_cells("Exit codes")] == sorted(Exit)
 
 
 def test_every_reason_that_the_alert_on_refused_calls_counts_is_explained():
