@@ -6,9 +6,8 @@ also what makes an id cheap. The counter begins at random in every millisecond, 
 """
 
 from collections.abc import Callable
+from os import getpid
 from typing import Final
-
-from bankd.client.core.process_id import process_id
 
 NS_PER_MS: Final = 1_000_000
 _MS_BYTES: Final = 6
@@ -27,7 +26,7 @@ class IdSource:
     def __init__(self, random_bytes: Callable[[int], bytes], clock_ns: Callable[[], int]) -> None:
         self._random_bytes = random_bytes
         self._clock_ns = clock_ns
-        self._process = process_id()
+        self._process = getpid()
         self._ms = -1
         self._prefix = ""
         self._start = ""  # the counter of the first id, 12 digits
@@ -35,7 +34,7 @@ class IdSource:
 
     def make(self) -> str:
         ms = self._clock_ns() // NS_PER_MS
-        if ms > self._ms or process_id() != self._process:
+        if ms > self._ms or getpid() != self._process:
             return self._begin(ms)
         self._made = made = self._made + 1
         return f"{self._prefix}{int(self._start, 16) + made:012x}"
@@ -43,7 +42,7 @@ class IdSource:
     def make_many(self, count: int) -> list[str]:
         """As many ids as asked for, in rising order, all of this moment."""
         ms = self._clock_ns() // NS_PER_MS
-        if ms > self._ms or process_id() != self._process:
+        if ms > self._ms or getpid() != self._process:
             self._begin(ms)
         made, self._made = self._made, self._made + count
         prefix, first = self._prefix, int(self._start, 16) + made + 1
@@ -51,7 +50,7 @@ class IdSource:
 
     def _begin(self, ms: int) -> str:
         """The first id of a millisecond."""
-        process, ms = process_id(), max(ms, self._ms + 1)
+        process, ms = getpid(), max(ms, self._ms + 1)
         digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_START_BYTES)).hex()
         variant, top = _SPLIT[digits[12]]
         prefix = f"{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"

@@ -16,6 +16,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import repeat
 from math import inf
+from os import getpid
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
@@ -29,7 +30,6 @@ from bankd.client.core.connection import Connection
 from bankd.client.core.connector import OpenConnection
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import AnyPending, Call, Pending
-from bankd.client.core.process_id import process_id
 from bankd.client.core.transfers import TransferBatch, TransferRow, result_of, send_batches
 from bankd.client.drivers.environment import SYSTEM, Environment, connect_tcp, connect_to_first
 from bankd.client.drivers.loop_adapters import Event, Loop, Transport, running_loop
@@ -118,7 +118,7 @@ class AioDriver:
         self._lookups = {}
         self._fault = None
         loop = self._loop = running_loop()
-        self._process = process_id()
+        self._process = getpid()
         scope = self._scope = anyio.CancelScope()
         begun, self._ended = anyio.Event(), anyio.Event()
         self._host = loop.spawn(partial(self._run_tasks, loop, scope, begun, self._ended))
@@ -148,7 +148,7 @@ class AioDriver:
 
     @property
     def _is_open(self) -> bool:
-        return self._ended is not None and not self._ended.is_set() and self._process == process_id()
+        return self._ended is not None and not self._ended.is_set() and self._process == getpid()
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AioDriver":
         """It is not open yet."""
@@ -250,7 +250,7 @@ class AioDriver:
         if loop is None:
             raise RuntimeError("the client is not open in this event loop: use it inside `async with`")
         if not loop.is_current():
-            if self._process != process_id():
+            if self._process != getpid():
                 raise RuntimeError(
                     "the client was opened before this process was forked: open it here with `async with`"
                 )

@@ -19,7 +19,6 @@ import attrs
 from anyio import EndOfStream
 from anyio.abc import ByteStream, SocketAttribute, SocketStream
 
-from bankd.client.core.process_id import process_id
 from bankd.client.drivers.poller import Poller, new_poller
 
 RECEIVE_BYTES_MAX: Final = 256 * 1024
@@ -153,11 +152,11 @@ def running_loop() -> Loop:
 
 
 def _trio_loop() -> Loop:
-    from trio import lowlevel
+    from trio import current_time, lowlevel
 
     from bankd.client.drivers.trio_sockets import CAN_WATCH, TaskEvent, watched_sockets
 
-    thread, process = get_ident(), process_id()
+    thread, process = get_ident(), os.getpid()
 
     def new_transport(stream: ByteStream) -> Transport:
         if isinstance(stream, SocketStream) and CAN_WATCH:
@@ -166,8 +165,8 @@ def _trio_loop() -> Loop:
 
     return Loop(
         # A thread runs one loop at a time, and the client ends with it. A child of a fork has a copy that does not run.
-        is_current=lambda: get_ident() == thread and process_id() == process,
-        now=lowlevel.current_clock().current_time,  # trio.current_time would look the clock up every time
+        is_current=lambda: get_ident() == thread and os.getpid() == process,
+        now=current_time,
         new_event=TaskEvent,
         new_transport=new_transport,
         wait_readable=lowlevel.wait_readable,

@@ -9,7 +9,7 @@ import threading  # Its names are looked up late, because gevent may replace the
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from itertools import chain, repeat
-from os import urandom
+from os import getpid, urandom
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -17,7 +17,6 @@ import attrs
 
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
-from bankd.client.core.process_id import process_id
 from bankd.client.core.transfers import TransferBatch, TransferRow, batch_of, lone_call, send_batches
 from bankd.client.drivers.base import run_blocking
 from bankd.client.drivers.sockets import Sockets
@@ -42,7 +41,7 @@ class SyncDriver:
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
         self._ids = IdSource(urandom, time.time_ns)
-        self._sockets = {process_id(): Sockets(options)}  # by process; of another one only until the first call
+        self._sockets = {getpid(): Sockets(options)}  # by process; of another one only until the first call
 
     async def __aenter__(self) -> Self:
         self.open()
@@ -66,7 +65,7 @@ class SyncDriver:
         """Begin again after `close`."""
         ours = self._ours()
         if ours.core.closed:
-            self._sockets[process_id()] = ours.reopened()
+            self._sockets[getpid()] = ours.reopened()
 
     def close(self) -> None:
         ours = self._ours()
@@ -142,11 +141,11 @@ class SyncDriver:
 
     def _ours(self) -> Sockets:
         """Those of this process."""
-        return self._sockets.get(process_id()) or self._begin_in_child()
+        return self._sockets.get(getpid()) or self._begin_in_child()
 
     def _begin_in_child(self) -> Sockets:
         """Threads of the child may meet here, and no lock that was copied can be relied on: the dictionary lets one of them win."""
-        process = process_id()
+        process = getpid()
         for parent, theirs in list(self._sockets.items()):
             if parent != process:
                 reopened = theirs.reopened()

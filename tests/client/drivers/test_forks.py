@@ -8,7 +8,6 @@ import threading
 import pytest
 
 from bankd.client.core.ids import IdSource
-from bankd.client.core.process_id import process_id
 from bankd.errors import InsufficientFunds, Unavailable
 from tests.client.fake_server import Hold
 from tests.client.forked import in_child
@@ -116,11 +115,3 @@ socket.getaddrinfo("127.0.0.1", 1)
 print(*set(sys.modules) - before)"""
     imported = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
     assert imported.split() == []
-
-
-def test_process_id_is_that_of_the_process_that_asks():
-    def ids():
-        return [process_id(), os.getpid()]
-
-    for known, real in (ids(), in_child(ids), in_child(lambda: in_child(ids))):
-        assert known == real
