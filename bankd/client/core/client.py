@@ -193,31 +193,33 @@ class ClientCore:
         """The connection is made."""
         self._connector.connected(connection)
 
-    def received(self, connection: Connection, data: bytes, now: float) -> None:
-        """Bytes came."""
+    def received(self, connection: Connection, data: bytes, now: float, *, is_decrypted: bool = False) -> None:
+        """Handle bytes from the socket. `is_decrypted` says that they have been through `connection.decrypt`."""
         try:
-            for frame in connection.feed(data, now):
+            for frame in connection.feed(data if is_decrypted else connection.decrypt(data, now), now):
                 if connection.state is ConnectionState.CLOSED:
                     break
                 if frame.kind is FrameKind.RESPONSE and not frame.flags and frame.call_id in connection.calls:
                     self._answered(connection, frame.call_id, frame.body)
                 else:
                     self._take(connection, frame, now)
-        except ProtocolError as error:
-            # Before a Hello it is most likely the port of a gateway, or of another program.
-            said = (
-                "no bankd node listens there" if connection.state is ConnectionState.OPENING else "broke the protocol"
-            )
-            self._connection_lost(connection, connection_error(connection.address, f"{said}: {error}"), now)
-        except TlsFailed as failed:
-            self._connection_lost(connection, tls_error(connection.address, str(failed)), now)
-        except HandshakeRefused as refused:
-            refusal = refused.refusal
-            self._connection_lost(
-                connection, attrs.evolve(refusal, message=f"{connection.address}: {refusal.message}"), now
-            )
-        if self._backlog:
-            self._admit_waiting(now)
+        except (ProtocolError, TlsFailed, HandshakeRefused) as error:
+            self.reject(connection, error, now)
+        self._admit_waiting(now)
+
+    def reject(self, connection: Connection, error: ProtocolError | TlsFailed | HandshakeRefused, now: float) -> None:
+        """Close a connection because of what arrived on it, and retry its calls elsewhere."""
+        address = connection.address
+        if isinstance(error, HandshakeRefused):
+            failure = attrs.evolve(error.refusal, message=f"{address}: {error.refusal.message}")
+        elif isinstance(error, TlsFailed):
+            failure = tls_error(address, str(error))
+        elif connection.state is ConnectionState.OPENING:  # most likely the port of a gateway or of another program
+            failure = connection_error(address, f"no bankd node listens there: {error}")
+        else:
+            failure = connection_error(address, f"broke the protocol: {error}")
+        self._connection_lost(connection, failure, now)
+        self._admit_waiting(now)
 
     def disconnected(self, connection: Connection, why: str, now: float) -> None:
         """The connection broke, or could not be made."""

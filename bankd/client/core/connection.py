@@ -90,8 +90,8 @@ class Connection:
 
     @property
     def is_quiet(self) -> bool:
-        """Whether it speaks plain text, and has nothing to send, and nothing to wait for."""
-        return not (self.calls or self._output or self._tls or self._decoder.pending_bytes)
+        """Whether it has no frame to send, no answer to wait for, and no part of a received frame."""
+        return not (self.calls or self._output or self._decoder.pending_bytes)
 
     @property
     def has_alert(self) -> bool:
@@ -183,15 +183,23 @@ class Connection:
         self._unsent.clear()
         data = b"".join(self._output)
         self._output.clear()
+        return self.encrypt(data)
+
+    def encrypt(self, data: bytes) -> bytes:
+        """Return the bytes to write to the socket for these frames. Without TLS they are the same."""
         return data if self._tls is None else self._tls.send(data)
 
-    def feed(self, data: bytes, now: float) -> list[Frame]:
-        """Decode what was received. Raises ProtocolError, TlsFailed."""
+    def decrypt(self, data: bytes, now: float) -> bytes:
+        """Return the plain text of bytes from the socket. Raises TlsFailed."""
         if self._tls is not None:
             was_established = self._tls.established
             data = self._tls.receive(data)
             if not was_established and self._tls.established:
                 self.progressed(now)  # it has its full time for the Hello, too
+        return data
+
+    def feed(self, data: bytes, now: float) -> list[Frame]:
+        """Return the frames that this plain text completes. Raises ProtocolError."""
         frames = self._decoder.feed(data)
         if frames:
             self._quiet_since, self._pinged_at = now, None

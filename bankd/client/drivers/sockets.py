@@ -25,7 +25,7 @@ from bankd.client.core.pending import Call, Pending
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
 from bankd.client.options import ClientOptions
-from bankd.errors import BankError, ProtocolError
+from bankd.errors import BankError, ProtocolError, TlsFailed
 from bankd.wire.frames import sole_response
 
 T = TypeVar("T")
@@ -46,7 +46,6 @@ class _LoneCall:
     call_id: int
     deadline: float
     sent_at: float
-    data: bytes = b""
     body: bytes | None = None
     pending: Pending[Any] | None = None
 
@@ -116,7 +115,7 @@ class Sockets:
                 pending = self.core.submit(call, deadline, now)
             else:
                 lone = self._lone = _LoneCall(connection, call, self.core.next_call_id(), deadline, now)
-                self._send(connection, encode_call(call, lone.call_id, deadline - now))
+                self._send(connection, connection.encrypt(encode_call(call, lone.call_id, deadline - now)))
                 while self._lone is lone:
                     if not self._poller.wait(min(deadline - now, PING_AFTER_S)):
                         self._hand_over()
@@ -124,11 +123,11 @@ class Sockets:
                     is_answered = True
                     try:
                         return call.decode(lone.body)
-                    except ProtocolError:  # the core finds the same, and leaves the node
+                    except ProtocolError as malformed:
                         is_answered = False
                         self._lone = lone
                         self._hand_over()
-                        self.core.received(connection, lone.data, time.monotonic())
+                        self.core.reject(connection, malformed, time.monotonic())
                 pending = lone.pending
                 assert pending is not None, "it was handed over"
             await self.wait(pending)
@@ -323,10 +322,21 @@ class Sockets:
         except OSError as error:
             self._disconnected(connection, describe(error))
             return
-        if not data:
+        if data:
+            self._receive(connection, data, time.monotonic())
+        else:
             self._disconnected(connection, "closed the connection")
-        elif (lone := self._lone) and (body := sole_response(data, lone.call_id)) is not None:
-            lone.data, lone.body, self._lone = data, body, None
+
+    def _receive(self, connection: Connection, data: bytes, now: float) -> None:
+        """End the lone call if `data` is exactly its answer. Pass anything else to the core."""
+        try:
+            data = connection.decrypt(data, now)
+        except TlsFailed as failed:
+            self._hand_over()
+            self.core.reject(connection, failed, now)
+            return
+        if (lone := self._lone) and (body := sole_response(data, lone.call_id)) is not None:
+            lone.body, self._lone = body, None
         else:
             self._hand_over()
-            self.core.received(connection, data, time.monotonic())
+            self.core.received(connection, data, now, is_decrypted=True)
