@@ -1,1 +1,1 @@
-"""What concerns a server process as a whole: its memory, its open files, its log, and its service manager."""
+"""The concerns of a whole server process: its memory, its open files, its log, and its service manager."""

@@ -1,7 +1,8 @@
-"""How many files this process may open, and how many of them may be connections.
+"""Raise the limit of open files, and divide it between the kinds of connection.
 
-A node ends when its log cannot open the next segment. So connections never use the last descriptors: some are reserved for the node
-itself, then for its peers. The rest is divided between clients, gossip, and connections without a Hello (tests/FAULTS.md, N09).
+A node stops when its log cannot open the next segment, so connections must never use up the descriptors. Some are
+reserved for the node itself, and some for its peers. The rest is divided between clients, gossip, and connections that
+have not sent a Hello yet (tests/FAULTS.md, N09).
 """
 
 import resource
@@ -12,15 +13,16 @@ import attrs
 
 from bankd.errors import Exit, NodeError
 
-# For the node itself: about ten files of the runtime, the lock, segments of the log (three at a roll), listeners, four snapshots that are
-# being sent, and what a look-up of names or a read of a history file opens for a moment. Twice that, because running out ends the node.
+# The node itself needs about ten files for the runtime, the lock, log segments (three during a roll), listeners, four
+# snapshots that are being sent, and the files that a name lookup or a history read opens briefly. The reserve is twice
+# that, because running out stops the node.
 RESERVED_FILES: Final = 64
-FILES_PER_PEER: Final = 4  # its connection and ours, each in addition to the one that it replaces
+FILES_PER_PEER: Final = 4  # one connection in each direction, and the old one that each may be replacing
 PEERS_MIN: Final = 4  # a cluster may grow to five while the process runs
 CLIENTS_MAX: Final = 1024
 HANDSHAKING_MAX: Final = 256
-MESH_MAX: Final = 32  # each way: a member probes one other a period, so a larger mesh dials now and then
-CONNECTIONS_MIN: Final = 32  # with less, a node would refuse clients all the time
+MESH_MAX: Final = 32  # in each direction; a member probes only one other per period, so a larger mesh redials
+CONNECTIONS_MIN: Final = 32  # with fewer, a node would refuse clients all the time
 FILES_WANTED: Final = 2048  # room for CLIENTS_MAX, and for the pages of `listen.http`
 GRPC_CONNECTIONS_MAX: Final = 10_000
 FILES_WHEN_UNLIMITED: Final = 65_536  # some kernels do not accept "unlimited"
@@ -36,7 +38,7 @@ class OpenFilesLimited(NodeError):
 
 @attrs.frozen
 class ConnectionLimits:
-    """How many connections may be open at a time: clients', those that have not said Hello, and the mesh's, each way."""
+    """How many connections may be open: from clients, without a Hello yet, and for gossip in each direction."""
 
     clients: int
     handshaking: int
@@ -58,15 +60,17 @@ def raise_open_files_max() -> int:
 
 
 def grpc_connections_max(open_files_max: int) -> int:
-    """How many gRPC clients may connect at each of the two addresses. All together have at most half of the files."""
+    """Return how many gRPC clients may connect at each of the two addresses. Together they get at most half of
+    the files.
+    """
     return min(GRPC_CONNECTIONS_MAX, open_files_max // 4)
 
 
 def connection_limits(open_files_max: int, *, peers: int) -> ConnectionLimits:
-    """Divide the limit. `peers`: those of now.
+    """Divide the limit of open files between the kinds of connection. `peers` is the current number of peers.
 
     Raises:
-      OpenFilesLimited: it leaves hardly anything.
+      OpenFilesLimited: fewer than CONNECTIONS_MIN files are left for connections.
     """
     free = open_files_max - RESERVED_FILES - FILES_PER_PEER * max(peers, PEERS_MIN)
     if free < CONNECTIONS_MIN:

@@ -1,10 +1,11 @@
-"""Tune how the process of a node frees memory: Python's cyclic garbage collector, and the allocator of the C library.
+"""Tune how a node frees memory: Python's cyclic garbage collector, and the allocator of the C library.
 
-The state is large, lives long and has no cycles, but a full collection would stop the node while it visits every object. A frozen object is never
-visited again.
+The state is large, lives long and has no cycles, but a full collection would pause the node while it visits every
+object. So the state is frozen: the collector never visits a frozen object.
 
-glibc maps large blocks one by one, and gives each back when it is freed. But what counts as large rises with the blocks that were freed, up to
-32 MiB (mallopt(3)). Then the buffers of a history file leave holes in the heap, which take some 20 MB. So the limit is fixed.
+glibc maps each large block separately, and returns it to the system when it is freed. But its threshold for "large"
+rises with the size of the freed blocks, up to 32 MiB (mallopt(3)). The buffers of a history file then leave about 20 MB
+of holes in the heap. Setting the threshold explicitly keeps it from rising.
 """
 
 import ctypes
@@ -12,18 +13,22 @@ import gc
 import sys
 from typing import Final
 
-# Objects made between two young collections; the second and third generation after that many of the one before.
-# Requests make no cycles, so there is next to nothing to find; exceptions and closed connections make a few.
+# The arguments of `gc.set_threshold`: allocations between two young collections, then how many collections of one
+# generation trigger the next. They are high because requests create no cycles; only exceptions and closed connections
+# create a few.
 GC_THRESHOLDS: Final = (50_000, 50, 100)
 
 M_TRIM_THRESHOLD: Final = -1  # from malloc.h
 M_MMAP_THRESHOLD: Final = -3
-MAPPED_BYTES_MIN: Final = 1 << 20  # more than the buffers of a turn: each mapping costs system calls and page faults
+MAPPED_BYTES_MIN: Final = 1 << 20  # above the buffers of a turn: each mapping costs system calls and page faults
 KEPT_FREE_BYTES_MAX: Final = 4 << 20  # at the end of the heap
 
 
 def tune_heap() -> None:
-    """For the whole process. Call it first: frequent collections would slow down loading the program and reading the disk."""
+    """Tune the collector and the allocator for the whole process.
+
+    Call this first, because frequent collections would slow down importing the program and reading the disk.
+    """
     gc.set_threshold(*GC_THRESHOLDS)
     if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):  # musl has none
         mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN)
@@ -31,17 +36,24 @@ def tune_heap() -> None:
 
 
 def freeze_state() -> None:
-    """Collect once, and freeze all other objects. For a node that has read its disk, and does not serve yet."""
+    """Collect garbage once, and freeze the surviving objects. A node calls this after reading its disk and before
+    it serves.
+    """
     gc.collect()
     gc.freeze()
 
 
 def freeze_live_objects() -> None:
-    """Freeze what lives now, as after a state was restored while the node served; without a collection, which would stop it."""
+    """Freeze all current objects without collecting first, because a collection would pause the node.
+
+    A node calls this when it has restored a state while it serves.
+    """
     gc.freeze()
 
 
 def collect_frozen_objects() -> None:
-    """Free what a node left that ended within this process: the collector would never look at it."""
+    """Free the objects of a node that has stopped within this process. They are frozen,
+    so no other collection frees them.
+    """
     gc.unfreeze()
     gc.collect()

@@ -1,8 +1,8 @@
-"""Write the node's log: one line per event to stderr, for people or as JSON.
+"""Write the node's log to stderr: one line per event, as text or as JSON.
 
-Modules log `event_name key=value ...`; the JSON form takes the same line apart by logging's own
-fields only, so that both say the same. What others can cause as often as they like goes through a
-`RateLimitedLog`, so that it cannot fill the disk, and new lines stand out.
+Modules log `event_name key=value ...`. The JSON form only separates the event name from the rest and adds the fields of
+the log record, so both forms say the same. Events that clients or peers can cause at will go through a
+`RateLimitedLog`, so that they can neither fill the disk nor hide new events.
 """
 
 import json
@@ -33,29 +33,29 @@ LOGGERS: Final = {
     "bankd.tracing": "gateway",
 }
 COLORS: Final = {logging.WARNING: "33", logging.ERROR: "1;31", logging.CRITICAL: "1;31"}  # SGR codes
-_levels_before: Final[dict[str, int]] = {}  # of the loggers whose level the configuration has changed
-_reloading: Final = Lock()  # signals may come faster than a slow disk reads: the last one counts
+_levels_before: Final[dict[str, int]] = {}  # the original level of each logger that the configuration changed
+_reloading: Final = Lock()  # signals may arrive faster than the file is read, and the last one must win
 
-LINES_PER_SECOND_MAX: Final = 10  # a second: enough to see what happens, about 200 MB a day at worst
+LINES_PER_SECOND_MAX: Final = 10  # enough to see what happens, and about 200 MB a day at worst
 
 
-REPEATED_EVERY_S: Final = 600.0  # so that a log which was cut or rotated still says what is wrong
+REPEATED_EVERY_S: Final = 600.0  # so that a truncated or rotated log still says what is wrong
 REMEMBERED_LINES_MAX: Final = 100
 
 
 @attrs.define
 class _Line:
-    """When it was last written, and how often it would have been since."""
+    """When a warning was last written, and how often it has been suppressed since."""
 
     written_s: float
     held_back: int = 0
 
 
 class RateLimitedLog:
-    """Lines of which `lines_max` a second are written; how many were held back is said with the next one.
+    """A log that writes at most `lines_max` lines per second, and later reports how many it suppressed.
 
-    Of warnings the first says everything: one that comes again with the same words is counted, and written every ten
-    minutes with that count. What is logged by `info` is written each time.
+    A warning with the same text as an earlier one is only counted, and is written with that count every ten minutes.
+    Repeated `info` lines are written each time.
     """
 
     def __init__(
@@ -65,8 +65,8 @@ class RateLimitedLog:
         self._log = log
         self._now_s = now_s
         self._second = 0
-        self._lines = 0  # in that second, held back or not
-        self._written: dict[str, _Line] = {}  # by its words, the oldest first
+        self._lines = 0  # logged in that second, including suppressed ones
+        self._written: dict[str, _Line] = {}  # recent warnings by their text, oldest first
 
     def warning(self, message: str, *arguments: object) -> None:
         now_s, words = self._now_s(), message % arguments
@@ -83,7 +83,7 @@ class RateLimitedLog:
             self._log.info(message, *arguments)
 
     def forget(self) -> None:
-        """What was wrong is over: should it come again, it is news."""
+        """Forget the recent warnings, so that a problem that returns is logged immediately."""
         self._written.clear()
 
     def _has_room(self, second: int) -> bool:
@@ -103,7 +103,7 @@ class RateLimitedLog:
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object a line: time (RFC 3339, UTC), level, logger, event, detail; stack where there is one."""
+    """Writes one JSON object per line, with time (RFC 3339, UTC), level, logger, event, detail, and any stack."""
 
     def format(self, record: logging.LogRecord) -> str:
         event, _, detail = record.getMessage().partition(" ")
@@ -121,7 +121,10 @@ class JsonFormatter(logging.Formatter):
 
 
 class TextFormatter(logging.Formatter):
-    """`2026-01-31T12:00:00.123Z INFO bankd.node.links peer_connected peer=n2`. With colors, warnings and errors stand out."""
+    """Writes lines like `2026-01-31T12:00:00.123Z INFO bankd.node.links peer_connected peer=n2`.
+
+    With `colored`, the level of warnings and errors is highlighted.
+    """
 
     converter = staticmethod(time.gmtime)
 
@@ -151,7 +154,7 @@ def configure_logging(section: LogSection) -> None:
 
 
 def reload_logging(load: Callable[[], LogSection]) -> None:
-    """Apply the section that `load` reads. If the configuration has faults, say so, and change nothing. Blocks."""
+    """Apply the log settings that `load` reads. If they are invalid, log a warning and change nothing. This blocks."""
     with _reloading:
         try:
             section = load()
@@ -185,7 +188,7 @@ def _is_logger(name: str) -> bool:
 
 
 def keep_stderr_from_blocking() -> None:
-    """For a process that serves: it continues even if the reader of its log is lost (stderr_stream.py)."""
+    """Keep a server process running even if its stderr is no longer read (see stderr_stream.py)."""
 
     def lost_line(count: int) -> str:
         words = "log_lines_lost count=%d why='stderr was not read, or could not be written'"

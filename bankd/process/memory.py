@@ -1,9 +1,11 @@
-"""How much memory this process uses, and how much more it can get.
+"""Find out how much memory this process uses, and how much more it can get.
 
-Several limits may hold at the same time, and the tightest one counts: what the machine has left, those of the process's cgroup and of all
-cgroups above it (a container, a systemd unit), and those of ulimit. The page cache counts as free, because the kernel gives it back.
+Several limits may apply, and the tightest one counts: the machine's available memory, the limits of the process's
+cgroup and of all cgroups above it (a container, a systemd unit), and ulimit. The page cache counts as free,
+because the kernel reclaims it.
 
-Sources: the kernel's admin-guide/cgroup-v2 and admin-guide/cgroup-v1/memory, proc_meminfo(5), proc_pid_statm(5), getrlimit(2).
+Sources: the kernel's admin-guide/cgroup-v2 and admin-guide/cgroup-v1/memory, proc_meminfo(5), proc_pid_statm(5),
+getrlimit(2).
 """
 
 import resource
@@ -15,18 +17,18 @@ from typing import Final
 import attrs
 
 PAGE_BYTES: Final = resource.getpagesize()
-NO_LIMIT: Final = 2**60  # version 1 of cgroups writes a number near 2**63
+NO_LIMIT: Final = 2**60  # cgroups v1 reports "no limit" as a number near 2**63
 
 
 @attrs.frozen
 class Memory:
     used_bytes: int  # resident
-    left_bytes: int  # that the process can still get
+    left_bytes: int  # how much more the process can get
 
 
 @attrs.frozen
 class _Files:
-    """Where a version of cgroups has its figures."""
+    """The files in which one version of cgroups reports its limits and usage."""
 
     mount: str
     limits: tuple[str, ...]
@@ -40,14 +42,15 @@ _V1: Final = _Files(
     "memory.usage_in_bytes",
     ("total_active_file", "total_inactive_file"),
 )
-# Above memory.high the kernel slows a process down, so that it could not lead.
+# Above memory.high the kernel throttles a process so much that it could not lead a cluster.
 _V2: Final = _Files("sys/fs/cgroup", ("memory.max", "memory.high"), "memory.current", ("active_file", "inactive_file"))
 
 
 def read_memory(limit_bytes: int | None = None, root: Path = Path("/")) -> Memory | None:
-    """Read files that the kernel makes up, which never waits for a disk. Returns None if this system has none.
+    """Return the current memory figures, or None if this system does not report them.
 
-    `limit_bytes`: what the operator allows. Then nothing else counts.
+    This reads only /proc and /sys, so it never waits for a disk. `limit_bytes` is the operator's limit; if it is given,
+    all other limits are ignored.
     """
     try:
         size, resident, _, _, _, data, _ = map(int, (root / "proc/self/statm").read_text().split())
@@ -70,7 +73,10 @@ def _left_on_machine(root: Path) -> Iterator[int]:
 
 
 def _left_in_cgroups(root: Path) -> Iterator[int]:
-    """What is left below each limit. A container sees its own cgroup at the top, and perhaps a longer path that it cannot see."""
+    """Yield the free bytes under each cgroup limit, from the root down to the process's own cgroup.
+
+    A container sees its own cgroup as the root, and the folders of the reported path may not exist in it.
+    """
     with suppress(OSError):
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, path = line.split(":", 2)
@@ -93,5 +99,5 @@ def _left_in(folder: Path, files: _Files) -> Iterator[int]:
 
 
 def _fields(file: Path) -> dict[str, int]:
-    """The first number of each line, by the word before it."""
+    """Map the first word of each line to the number that follows it."""
     return {words[0]: int(words[1]) for line in file.read_text().splitlines() if len(words := line.split()) > 1}

@@ -1,23 +1,25 @@
-"""Tell which of many sockets can be read or written. trio waits for the selector, whose own descriptor is readable while a socket in it is ready.
+"""Find out which of many sockets are ready for reading or writing.
 
-On Linux this is epoll itself, because the selectors module takes twice as long to ask it. That module serves on macOS.
+trio waits only for the selector's own descriptor, which is readable while any of its sockets is ready. On Linux the
+selector is epoll itself, because polling through the selectors module takes twice as long. macOS uses that module.
 """
 
 import select
 import selectors
 from typing import Final, Protocol
 
-# As epoll numbers them. It also reports errors and the end of a connection, with other bits: the next read or write tells which it is.
+# These are epoll's values. epoll sets other bits for errors and closed connections;
+# the next read or write reveals which it was.
 READ: Final = 0x1
 WRITE: Final = 0x4
 
 
 class Selector(Protocol):
-    """A socket is reported again and again while it is ready."""
+    """A level-triggered selector: each poll reports a socket for as long as it is ready."""
 
     def register(self, descriptor: int, events: int, /) -> None: ...
     def modify(self, descriptor: int, events: int, /) -> None: ...
-    def unregister(self, descriptor: int, /) -> None: ...  # before it is closed: the next socket may get its number
+    def unregister(self, descriptor: int, /) -> None: ...  # call it before closing: the number may be reused
     def poll(self, timeout_s: float, count_max: int, /) -> list[tuple[int, int]]: ...  # descriptors and their events
     def fileno(self) -> int: ...
     def close(self) -> None: ...

@@ -1,6 +1,6 @@
-"""Tell systemd how this process is, as sd_notify(3) describes: it has started, it stops, it works.
+"""Notify systemd that this process has started, is working, or is stopping, as sd_notify(3) describes.
 
-A process that systemd did not start as `Type=notify` has no socket for that, and says nothing.
+A process that systemd did not start with `Type=notify` has no notification socket, and sends nothing.
 """
 
 import os
@@ -19,9 +19,13 @@ SIGNS_PER_WATCHDOG: Final = 2  # as sd_watchdog_enabled(3) recommends
 
 @attrs.frozen
 class ServiceManager:
-    """`watchdog_s`: systemd ends the process if it does not say for so long that it works. None: it does not."""
+    """The connection to systemd.
 
-    address: str = ""  # of the socket; "": there is none
+    systemd kills the process if it does not report WORKS for `watchdog_s` seconds.
+    None means that there is no watchdog.
+    """
+
+    address: str = ""  # of the notification socket; empty if there is none
     watchdog_s: float | None = None
 
     @classmethod
@@ -31,7 +35,9 @@ class ServiceManager:
         return cls(variables.get("NOTIFY_SOCKET", ""), int(limit_us) / 1e6 if limit_us.isdecimal() else None)
 
     def notify(self, state: str) -> None:
-        """Never blocks, and raises nothing: systemd may be gone for a moment."""
+        """Send a state to systemd. This never blocks, and ignores errors,
+        because systemd may be briefly unavailable.
+        """
         if not self.address:
             return
         place = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address

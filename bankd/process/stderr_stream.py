@@ -1,14 +1,15 @@
 """Write to stderr without waiting for its reader.
 
-A pipe that is full, a terminal stopped with Ctrl-S and a disk that hangs all block the thread that writes to them. So one
-thread does nothing else, and all others hand their text over to it.
+A pipe that is full, a terminal stopped with Ctrl-S and a disk that hangs all block the thread that writes to them. So
+one dedicated thread writes, and all others hand their text to it.
 
     write() ──> waiting, at most WAITING_BYTES_MAX ──> the thread ──> the descriptor
 
-Lines are lost when more wait than there is room for, the oldest first, and when they cannot be written: the disk is full, or the
-reader has gone. They are counted, and the next line that can be written is preceded by their number.
+The oldest lines are dropped when the queue is full. Lines are also lost when a write fails, because the disk is full or
+the reader has gone. Lost lines are counted, and their number is reported before the next line that can be written.
 
-The descriptor keeps its flags. O_NONBLOCK would apply to every process that shares it, such as the shell on the same terminal.
+The descriptor keeps its flags. O_NONBLOCK would apply to every process that shares it,
+such as the shell on the same terminal.
 """
 
 import atexit
@@ -22,7 +23,7 @@ from threading import Condition, Thread
 from typing import Final, TextIO, cast
 
 WAITING_BYTES_MAX: Final = 2**20  # about 6,000 lines
-LAST_LINES_S_MAX: Final = 3.0  # when the process ends: ample for a reader that reads
+LAST_LINES_S_MAX: Final = 3.0  # how long the process waits at exit; ample for a reader that works
 
 
 class LogStream(io.TextIOBase):
@@ -41,10 +42,10 @@ class LogStream(io.TextIOBase):
         self._lost_line = lost_line
         self._write_some = write_some
         self._changed = Condition()
-        self._line = ""  # begun, and not ended yet
+        self._line = ""  # the current line, until its newline arrives
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
-        self._lost = 0  # lines that came before all that wait
+        self._lost = 0  # lines that were dropped before those now waiting
         self._writing = False
         self._cut = False  # the last line was written in part
         Thread(target=self._run, name="stderr", daemon=True).start()
@@ -59,7 +60,7 @@ class LogStream(io.TextIOBase):
         return True
 
     def write(self, text: str) -> int:
-        """Hand over every line that is complete; the rest waits for its end, or for `flush`."""
+        """Queue all complete lines. An incomplete line is kept until its newline arrives or `flush` is called."""
         with self._changed:
             lines, newline, self._line = (self._line + text).rpartition("\n")
             self._hand_over(lines + newline)
@@ -71,7 +72,7 @@ class LogStream(io.TextIOBase):
             self._hand_over(line)
 
     def finish(self) -> bool:
-        """Wait until everything is written, for LAST_LINES_S_MAX at most. Returns whether it is."""
+        """Wait at most LAST_LINES_S_MAX for everything to be written, and return whether it was."""
         self.flush()
         with self._changed:
             return self._changed.wait_for(lambda: not self._waiting and not self._writing, LAST_LINES_S_MAX)
@@ -82,7 +83,7 @@ class LogStream(io.TextIOBase):
         data = text.encode("utf-8", "backslashreplace")
         self._waiting.append(data)
         self._waiting_bytes += sys.getsizeof(data)
-        while self._waiting_bytes > WAITING_BYTES_MAX:  # the newest are worth the most: they say why a process ends
+        while self._waiting_bytes > WAITING_BYTES_MAX:  # keep the newest lines: they say why a process ends
             oldest = self._waiting.popleft()
             self._waiting_bytes -= sys.getsizeof(oldest)
             self._lost += lines_in(oldest)
@@ -109,13 +110,13 @@ class LogStream(io.TextIOBase):
             return taken
 
     def _write(self, data: bytes, lost: int) -> int:
-        """Write how many lines were lost, then `data`. Returns how many are lost and not yet reported."""
+        """Report the `lost` lines, then write `data`. Return the number of lost lines that are still unreported."""
         if lost and self._write_all(self._lost_line(lost).encode()):
             return lost + lines_in(data)
         return lines_in(self._write_all(data))
 
     def _write_all(self, data: bytes) -> bytes:
-        """Returns what could not be written."""
+        """Write `data`, and return the part that could not be written."""
         rest = b"\n" + data if self._cut else data
         try:
             while rest:
@@ -128,15 +129,16 @@ class LogStream(io.TextIOBase):
     def _write_part(self, data: bytes) -> int:
         try:
             return self._write_some(self._descriptor, data)
-        except BlockingIOError:  # another process has set O_NONBLOCK on what it shares with this one
+        except BlockingIOError:  # another process has set O_NONBLOCK on the shared descriptor
             select.select([], [self._descriptor], [])  # The poll(2) of macOS does not work for terminals.
             return 0
 
 
 def in_writes(texts: Iterable[bytes]) -> Iterator[bytes]:
-    """Join texts for as long as a pipe takes them in one piece, so that lines of several processes do not mix.
+    """Join texts into writes of up to PIPE_BUF bytes, which are atomic, so that lines of several processes do not mix.
 
-    One at a time would be too slow: after each write the thread waits for its turn to run Python, next to a busy event loop.
+    One write per text would be too slow, because after each write the thread competes with a busy event loop for
+    the GIL.
     """
     joined = b""
     for text in texts:
@@ -148,12 +150,12 @@ def in_writes(texts: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def lines_in(data: bytes) -> int:
-    """How many lines `data` has; one without its end counts as well."""
+    """Count the lines in `data`, including a last one without a newline."""
     return data.count(b"\n") + (not data.endswith(b"\n") and bool(data))
 
 
 def unblock_stderr(lost_line: Callable[[int], str]) -> None:
-    """From now on nothing that this process writes to `sys.stderr` waits for a reader. At its end, the last lines get their time."""
+    """Replace `sys.stderr` with a stream that never blocks. At exit, the process waits briefly for the last lines."""
     before = sys.stderr
     try:
         stream = LogStream(before.fileno(), lost_line)

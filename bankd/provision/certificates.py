@@ -1,9 +1,9 @@
 """Make certificates for development and small clusters: `bankd cert`.
 
-`bankd cert ca` makes a CA for one cluster, which signs the certificates of its nodes and clients. Any other CA may sign certificates
-with the same names (`bankd/tls/names.py`).
+`bankd cert ca` makes a CA for one cluster, which signs the certificates of its nodes and clients. Any other CA may sign
+certificates with the same names (`bankd/tls/names.py`).
 
-A private key is written with mode 0600. No file is replaced unless that is asked for.
+A private key is written with mode 0600. Existing files are replaced only with `--replace`.
 
 A certificate that replaces another one keeps its hosts, unless others are given.
 """
@@ -30,10 +30,10 @@ from bankd.temporary import replace_files
 from bankd.tls.credentials import FILE_BYTES_MAX
 from bankd.tls.names import SCHEME, CertificateName, Holder
 
-CA: Final = "ca"  # the name of its files
+CA: Final = "ca"  # the stem of the CA's file names
 CA_DAYS: Final = 3650
 DAYS: Final = 365
-CLOCK_DIFFERENCE: Final = timedelta(hours=1)  # a new certificate is valid also where the clock is slow by that much
+CLOCK_DIFFERENCE: Final = timedelta(hours=1)  # certificates are backdated, for machines with a slow clock
 
 
 @attrs.frozen
@@ -75,7 +75,7 @@ def make_certificate(
 ) -> Issued:
     """Make a certificate that is valid for `days` from now on, but not longer than the CA.
 
-    `hosts`: names and IP addresses under which others reach its holder as a server.
+    `hosts` are the names and IP addresses at which clients reach its holder as a server.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = ca.certificate
@@ -129,9 +129,9 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _host_name(host: str) -> x509.GeneralName:
-    """Convert a host as addresses have it. A certificate has no brackets, zone or final dot (RFC 5280, 4.2.1.6).
+    """Convert the host of an address to a name in a certificate, or raise UsageError.
 
-    Raises UsageError.
+    Such a name has no brackets, zone or final dot (RFC 5280, 4.2.1.6).
     """
     try:
         name, _ = split_address(f"[{host}]:1" if ":" in host and not host.startswith("[") else f"{host}:1")
@@ -158,11 +158,13 @@ def _hosts_in(certificate: x509.Certificate) -> list[str]:
 def run(
     what: str, names: Sequence[str], directory: Path, *, hosts: Sequence[str], days: int | None, replace: bool
 ) -> int:
-    """Write certificates and their keys into `directory`. `what` is "ca", "node" or "client"; the name of a CA is its cluster.
+    """Write certificates and their keys into `directory`.
+
+    `what` is "ca", "node" or "client". For a CA, `names` holds the name of its cluster.
 
     Raises:
-      UsageError: there can be no such name or host.
-      FileUnusable: a file exists, cannot be written, or is no CA.
+      UsageError: a name or a host is invalid.
+      FileUnusable: a file already exists or cannot be written, or the CA cannot be used.
     """
     for name in names:
         try:
@@ -193,7 +195,9 @@ def _issue(
     days: int,
     replace: bool,
 ) -> None:
-    """Write the certificates of nodes or clients, and say what is less than the user may expect. Raises as `run`."""
+    """Write the certificates of nodes or clients. Warn if one loses hosts or expires early.
+    Raises the same errors as `run`.
+    """
     if CA in names:
         raise FileUnusable(f"{directory / CA}.pem is the certificate of the CA (choose another name)")
     ca, cluster = read_ca(directory)
@@ -241,7 +245,7 @@ def read_ca(directory: Path) -> tuple[Issued, str]:
     """Read a CA that `bankd cert ca` made, and the name of its cluster.
 
     Raises:
-      FileUnusable: there is none.
+      FileUnusable: the directory holds no such CA.
     """
     path = directory / f"{CA}.pem"
     key_path = path.with_suffix(".key")
@@ -267,7 +271,7 @@ def read_ca(directory: Path) -> tuple[Issued, str]:
 
 
 def _write(directory: Path, issued: Mapping[str, Issued], *, replace: bool) -> None:
-    """Write keys first: with a certificate and no key, a node would not start."""
+    """Write the keys and certificates. Keys come first, because a node does not start with a certificate but no key."""
     files = {directory / f"{name}.key": (one.key_pem, 0o600) for name, one in issued.items()}
     files |= {directory / f"{name}.pem": (one.certificate_pem, 0o644) for name, one in issued.items()}
     try:

@@ -1,6 +1,7 @@
-"""Ask the process of a configuration on this machine whether it works, as containers do.
+"""Check the health of the local process that a configuration file describes, for example in a container.
 
-A process with pages says so itself at /livez. One without them is greeted at its port, as by a client: it answers once it serves.
+If the process serves HTTP pages, the check asks /livez. Otherwise it connects as a client would, and any answer means
+that the process is serving.
 """
 
 from contextlib import closing
@@ -16,7 +17,7 @@ from bankd.wire.hello import Hello, PeerRole, encode_hello
 ANSWER_S_MAX: Final = 5.0
 HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])  # RFC 9113, 3.4
 
-Answer = tuple[bool, str]  # whether the process works, and what it says
+Answer = tuple[bool, str]  # whether the process is healthy, and a message for the user
 
 
 def ask(config: Config, role: Role) -> Answer:
@@ -35,7 +36,7 @@ def ask(config: Config, role: Role) -> Answer:
 
 
 def _ask_page(address: str, *, with_tls: bool) -> tuple[bool, str]:
-    """Ask for /livez. Return whether the process works, and what it says."""
+    """Request /livez. Return whether the process is healthy, and the text of the page."""
     host, port = _local(address)
     connection = (
         HTTPSConnection(host, port, timeout=ANSWER_S_MAX, context=_any_certificate())
@@ -49,7 +50,7 @@ def _ask_page(address: str, *, with_tls: bool) -> tuple[bool, str]:
 
 
 def _greet(address: str, greeting: bytes, *, with_tls: bool) -> tuple[bool, str]:
-    """Connect to a process without pages as a client does. Return whether it answers, and what to say about it."""
+    """Connect as a client to a process that has no pages. Return whether it answers, and a message for the user."""
     with create_connection(_local(address), ANSWER_S_MAX) as connection:
         if with_tls:
             _any_certificate().wrap_socket(connection).close()  # the handshake is an answer
@@ -60,7 +61,7 @@ def _greet(address: str, greeting: bytes, *, with_tls: bool) -> tuple[bool, str]
 
 
 def _local(address: str) -> tuple[str, int]:
-    """Where this machine reaches a process that listens there."""
+    """Return the host and port at which this machine reaches a process that listens on `address`."""
     host, port = split_address(address)
     if is_unspecified(address):
         host = "::1" if ":" in host else "127.0.0.1"
@@ -68,7 +69,7 @@ def _local(address: str) -> tuple[str, int]:
 
 
 def _any_certificate() -> SSLContext:
-    """The certificate is not checked: the process is on this machine, and gets no secret."""
+    """Make a context that accepts any certificate. That is safe because the process is local and is sent no secret."""
     context = SSLContext(PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, CERT_NONE
     context.set_alpn_protocols(["h2"])

@@ -1,7 +1,8 @@
-"""Write configuration files to start from: `bankd init`.
+"""Write initial configuration files: `bankd init`.
 
-Without addresses it writes one file, for three nodes on this machine. With `--address` it writes a file for each node. If other machines
-can reach them, the files have TLS and callers, and a node does not start without its certificate.
+Without addresses the command writes one file, for three nodes on this machine. With `--address` it writes one file per
+node. If other machines can reach the nodes, the files enable TLS and authentication, and a node does not start without
+its certificate.
 """
 
 import os
@@ -20,7 +21,7 @@ from bankd.temporary import replace_files
 FILE: Final = "bankd.toml"
 PORT: Final = 7401
 PORT_MAX: Final = 65535
-CALLERS: Final = "tokens.toml"  # where `bankd token` writes it
+CALLERS: Final = "tokens.toml"  # the default file of `bankd token`
 
 Members = Mapping[str, str]  # addresses, by the id of the node
 
@@ -29,7 +30,7 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
     """Write the files, and print what to do next.
 
     Raises:
-      UsageError: there can be no such cluster.
+      UsageError: the cluster's name or the addresses are invalid.
       FileUnusable: a file exists, or cannot be written.
     """
     try:
@@ -51,7 +52,10 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
 
 
 def read_members(addresses: Sequence[str]) -> Members:
-    """Name the nodes n1, n2 ... in the order of their addresses, which may have commas between them. Raises UsageError."""
+    """Name the nodes n1, n2 ... in the order of their addresses.
+
+    One argument may hold several addresses, separated by commas. Raises UsageError if they cannot form a cluster.
+    """
     members: dict[str, str] = {}
     for text in ",".join(addresses).split(",") if addresses else ():
         try:
@@ -73,7 +77,7 @@ def read_members(addresses: Sequence[str]) -> Members:
 
 
 def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, object]:
-    """What the file of a node says besides the defaults, by key."""
+    """Return the settings in which a node's file differs from the defaults, by key."""
     values: dict[str, object] = {
         "node.id": node,
         "node.data_dir": f"data/{node}",

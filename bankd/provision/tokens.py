@@ -1,7 +1,7 @@
 """Add, list and revoke the callers of a cluster: `bankd token`.
 
-The file of callers is the one that `auth.tokens` names (bankd/auth/callers.py). Every node needs it, and reads it again when it changes. Comments and
-callers that were written by hand stay as they are.
+The command edits the file that `auth.tokens` names (bankd/auth/callers.py). Every node needs a copy, and reloads it
+when it changes. Comments and callers that were written by hand are preserved.
 """
 
 import json
@@ -32,11 +32,13 @@ def add(
     has_token: bool,
     token_file: Path | None = None,
 ) -> int:
-    """Add a caller, and write its token to `token_file` or stdout, and nowhere else. Without one it needs a client certificate for its name.
+    """Add a caller, and write its token to `token_file` or stdout. The token is stored nowhere else.
+
+    A caller without a token needs a client certificate with its name.
 
     Raises:
-      UsageError: there can be no such caller.
-      ConfigInvalid, FileUnusable: the file has faults, or cannot be written.
+      UsageError: the name is invalid or taken, or the options contradict each other.
+      ConfigInvalid, FileUnusable: the file is invalid, or cannot be written.
     """
     if not NAME.fullmatch(name):
         raise UsageError(f'{name!r} is not a name (1 to 64 letters, digits, ".", "_", "-")')
@@ -87,7 +89,7 @@ def revoke(file: Path, name: str) -> int:
     text, callers = _read(file)
     if name not in callers.by_name:
         raise UsageError(f"{file} has no caller {name} (bankd token list shows them)")
-    until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"  # its comments are above it
+    until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"  # comments above the next caller belong to that caller
     rest = re.sub(rf"^{re.escape(_header(name))}[^\n]*\n.*?{until_next}", "", text, flags=re.DOTALL | re.MULTILINE)
     if parse_callers(rest, str(file)).by_name.keys() != callers.by_name.keys() - {name}:
         raise FileUnusable(

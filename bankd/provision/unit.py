@@ -1,7 +1,7 @@
 """Write a systemd unit for a node or a gateway: `bankd unit`.
 
-The unit does what `bankd serve FILE` does when it is typed in the present folder, so relative paths in the file mean the same. The process may
-write to its data directory, and to nothing else.
+The unit runs `bankd serve FILE` in the current folder, so relative paths in the file keep their meaning. The process
+may write only to its data directory.
 """
 
 from pathlib import Path
@@ -9,13 +9,13 @@ from typing import Final
 
 from bankd.config import Config, Role
 
-STATE: Final = Path("/var/lib")  # systemd makes a folder in here, and gives it to the user
+STATE: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
 HOMES: Final = (Path("/home"), Path("/root"), Path("/run/user"))  # hidden by ProtectHome
-CLOSE_S_MAX: Final = 30  # after the drain: to close the log on a slow disk, or to send the last answers
+CLOSE_S_MAX: Final = 30  # time after the drain to close the log on a slow disk, or to send the last answers
 
 
 def unit(config: Config, role: Role, program: str, file: str, folder: Path, user: str) -> str:
-    """`program` and `file` are as in `PROGRAM serve FILE`, which runs in `folder`."""
+    """Return the text of a unit that runs `PROGRAM serve FILE`, or `PROGRAM gateway FILE`, in `folder`."""
     is_node = role is Role.NODE
     who = f"node {config.node.id}" if is_node else "gateway"
     data = folder / config.node.data_dir if is_node else None
@@ -25,7 +25,7 @@ def unit(config: Config, role: Role, program: str, file: str, folder: Path, user
     drain_s = config.limits.drain_timeout_s
     if not is_node:
         drain_s += config.gateway.drain_delay_s
-    elif config.listen.grpc or config.listen.grpc_tls:  # its gRPC clients go first, and then the others
+    elif config.listen.grpc or config.listen.grpc_tls:  # the node drains its gRPC clients first, then the others
         drain_s += config.gateway.drain_delay_s + config.limits.drain_timeout_s
     values = {
         "who": f"{who} of cluster {config.cluster.name}",
@@ -40,13 +40,13 @@ def unit(config: Config, role: Role, program: str, file: str, folder: Path, user
 
 
 def word(text: str) -> str:
-    """One word of a command, which systemd would otherwise split or expand."""
+    """Quote one word of a command, so that systemd neither splits nor expands it."""
     text = text.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
     return f'"{text}"' if any(letter in text for letter in " ;'\"\\") else text
 
 
 def writable(data: Path, user: str) -> str:
-    """The lines that let the node write to its data directory."""
+    """Return the lines of the unit that let the node write to its data directory."""
     if data.is_relative_to(STATE) and data.parent != STATE:
         name = data.relative_to(STATE).parts[0]
         return f"StateDirectory={word(name)}\nStateDirectoryMode=0700\n"

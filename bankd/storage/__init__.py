@@ -1,1 +1,1 @@
-"""Blocking files: records, segments, the log, the data directory. No event loop."""
+"""The files of a node: its data directory, log, snapshots and history. All calls block; there is no event loop."""

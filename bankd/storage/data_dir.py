@@ -1,18 +1,20 @@
-"""The data directory: who it belongs to, and that one process alone uses it.
+"""Open a data directory: check which node it belongs to, and lock it for this process.
 
-    LOCK    held for the life of the process, see lock.py
-    META    identity, see identity.py
-    PEERS   the last start of each peer, see peer_starts.py
-    REFILL  exists while the node may lack data that it acknowledged, see damaged_log.py
-    wal/    the log, see segment.py, and a second copy of term and vote, see state_file.py
-    snap/   snapshots, see snapshot_store.py; made by the store, so that a directory of before there were any has them too
-    next/, former-<id>/   another data directory that will replace this one, or that this one replaced, see install_data_dir.py
+    LOCK           locked for the life of the process (files/lock.py)
+    META           the node's identity (files/identity.py)
+    PEERS          the last start of each peer (peer_starts.py)
+    REFILL         exists while the node may lack data that it acknowledged (log/damaged_log.py)
+    wal/           the log (log/segment.py), and a second copy of term and vote (log/state_file.py)
+    snap/          snapshots (snapshots/store.py); the store creates it, so older directories get one too
+    hist/          history files and their id index (history/store.py)
+    next/          a data directory that will replace this one (install_data_dir.py)
+    former-<id>/   a data directory that this one has replaced
 
-Invariant: META is written last. A directory with META has had everything; one without it never voted, never
-acknowledged, and is created again. A crash between the two is completed by the next start; but not if it was being restored
-from a backup (install_data_dir.py), which has to be asked for again.
+Invariant: META is written last. So a directory with META was created completely, and a node without META has never
+voted or acknowledged anything. After a crash during creation, the next start simply creates the directory again. Only
+an interrupted restore from a backup must be repeated by the operator (install_data_dir.py).
 
-Limits: of missing parents, which are made too, only the last is synced.
+Limits: missing parent directories are created too, but only the innermost one is synced.
 """
 
 from collections.abc import Callable
@@ -36,7 +38,7 @@ class DataDir:
     def __init__(self, path: Path, identity: Identity, lock: DiskLock, *, is_new: bool) -> None:
         self.path = path
         self.identity = identity
-        self.is_new = is_new  # `open_or_create` made it
+        self.is_new = is_new  # whether `open_or_create` has just created it
         self._lock = lock
 
     @classmethod
@@ -52,19 +54,19 @@ class DataDir:
         disk: Disk | None = None,
         wal_options: WalOptions | None = None,
     ) -> "DataDir":
-        """Lock the directory and check whose it is, or make it (mode 0700) with an empty log.
+        """Lock the directory and check its owner, or create it (mode 0700) with an empty log.
 
-        `cluster_id` is that of a cluster of this name that began with nothing; if this one was restored from a
-        backup, the one that is checked follows from it and from META. None: only META knows it.
-        `new_directory_id` gives a random u64; it is called only when the directory is made. `id_given`: `cluster_id` is what a
-        seed said, and holds from then on, whatever first members the configuration file names.
+        `cluster_id` is the id that this cluster has if it began empty. If it was restored from a backup, the expected
+        id is derived from `cluster_id` and META. With None, the id in META is accepted. `id_given` means that
+        `cluster_id` came from a seed; it then stays valid whichever first members the configuration file names.
+        `new_directory_id` returns a random u64, and is called only when the directory is created.
 
         Raises:
-          DataDirLocked: another process has it; names its pid.
-          DataDirForeign: it belongs to another node or cluster, or to a newer format; names whose it is.
-          DataDirUnusable: it cannot be made, read or written, META is damaged, or missing although there are snapshots, or a restore was
-            interrupted.
-          LogDamaged: META is missing from a directory that holds a log.
+          DataDirLocked: another process uses the directory. The message names its pid.
+          DataDirForeign: it belongs to another node or cluster, which the message names, or has a newer format.
+          DataDirUnusable: it cannot be created, read or written; META is damaged; there are snapshots but no META;
+            or a restore was interrupted.
+          LogDamaged: there is a log but no META.
           MustJoin: there is no META, and `cluster_id` is None.
         """
         path = Path(path)
@@ -88,8 +90,8 @@ class DataDir:
             else:
                 expected_id = restored_cluster_id(cluster_id, identity.origin)
             _check_owner(path, identity, cluster, expected_id, node_id)
-            # At every start: the process that made the directory may have been killed before this, and the names
-            # that we read are then in memory only.
+            # Sync at every start. The process that created the directory may have been killed before this point, and
+            # then the names that we have read exist only in memory.
             disk.fsync_dir(path)
             disk.fsync_dir(path.parent)
         except DiskFailed as error:
@@ -102,7 +104,7 @@ class DataDir:
 
     @property
     def path_text(self) -> str:
-        """The path for people. A folder's name may hold bytes that are not UTF-8; they are shown escaped."""
+        """The path for messages. Bytes in it that are not UTF-8 are shown escaped."""
         return str(self.path).encode("utf-8", "backslashreplace").decode()
 
     @property
@@ -131,16 +133,16 @@ def _require_no_remains(disk: Disk, path: Path) -> None:
         name.endswith(SNAPSHOT_SUFFIXES) for name in disk.listdir(path / SNAPSHOTS)
     ):
         raise DataDirUnusable(
-            f"the data directory {path} holds snapshots, but no META: a part of it is missing (put back META and wal/, or move it "
-            "away; `bankd restore` makes a new cluster of such a snapshot)"
+            f"the data directory {path} holds snapshots, but no META: a part of it is missing "
+            "(put back META and wal/, or move it away; `bankd restore` makes a new cluster of such a snapshot)"
         )
 
 
 def _create(disk: Disk, path: Path, identity: Identity, options: WalOptions) -> None:
-    """Make what is missing. The caller syncs the names."""
+    """Create the log and META. The caller syncs the name of the directory itself."""
     disk.mkdir(path / WAL)
     Wal.create(disk, path / WAL, identity, options)
-    disk.fsync_dir(path)  # META's name may not outlive that of the log
+    disk.fsync_dir(path)  # after a crash, META must not exist without the log
     replace_file(disk, path / META, encode_meta(identity))
 
 
@@ -149,7 +151,7 @@ def _check_owner(path: Path, found: Identity, cluster: str, cluster_id: ClusterI
         return
     to_correct = "node.data_dir, node.id or cluster.name"
     if (found.cluster, found.node_id) == (cluster, node_id):
-        # The id also follows from the first members: an operator who adds one to the file gets this error.
+        # The cluster id is derived from the first members too, so an operator who adds one to the file gets here.
         to_correct = "cluster.bootstrap, whose ids stay those of the first start"
     raise DataDirForeign(
         f"the data directory {path} belongs to node {found.node_id} of cluster {found.cluster} "

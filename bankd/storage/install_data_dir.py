@@ -1,24 +1,27 @@
-"""Make a complete data directory from a backup: in an empty place, or in the place of an older one.
+"""Create a complete data directory from a backup, either in an empty place or to replace an older one.
 
-**In an empty place** (`create_data_dir`). It is complete, or no node starts with it:
+**In an empty place** (`create_data_dir`). No node starts on the directory until it is complete:
 
     1. write META.restoring, which becomes META, durably
     2. remove what an interrupted attempt left in wal/ and snap/, durably
     3. let the caller create the log and the snapshot
     4. rename META.restoring to META, durably
 
-After an interruption the same call starts again. Before step 1 the directory is empty. Between 1 and 4 META.restoring says that its content
-may be removed. After 4 it is a data directory like any other. A directory that holds anything else is left unchanged.
+After an interruption, the same call starts from the beginning. Before step 1 the directory is empty. Between steps 1
+and 4, META.restoring shows that the content may be removed. After step 4 it is an ordinary data directory. A directory
+that holds anything else is left unchanged.
 
-**In the place of an older one** (`finish_replacement`). Each start finds the old directory or the new one, complete:
+**Replacing an older one** (`finish_replacement`). A node starts on the complete old directory or on the complete
+new one:
 
     1. create next/ as above; its META appears in one step
     2. move every file of the old directory below former-<id of its cluster>/, META last
     3. move every file of next/ up, META last
     4. remove next/
 
-A loss of power before the end of step 1 leaves the old directory unchanged, and the next start removes next/. After that every start
-continues where the last one stopped: the META at the path says which step is next. No step deletes or changes a file of the old directory.
+A loss of power before the end of step 1 leaves the old directory unchanged, and the next start removes next/. After
+that every start continues where the last one stopped: the top-level META shows which step is next. No step deletes or
+changes a file of the old directory.
 """
 
 from collections.abc import Callable
@@ -55,13 +58,14 @@ _FILES: Final = (PEERS, REFILL)
 
 
 def create_data_dir(disk: Disk, path: Path, identity: Identity, fill: Callable[[Path, Path], None]) -> None:
-    """Make the data directory `path` for `identity`. `fill` gets the paths of its log and its snapshots, and makes both, durably. The directory
-    is not locked on return.
+    """Create the data directory `path` for `identity`. It is not locked on return.
+
+    `fill` receives the paths for the log and for the snapshots, and must write both durably.
 
     Raises:
-      DataDirLocked: a process has it.
-      DataDirUnusable: it cannot be made, or holds something else.
-      DiskFailed, DiskFull: correct the cause, and make the same call again.
+      DataDirLocked: another process uses the directory.
+      DataDirUnusable: it cannot be created, or it is not empty.
+      DiskFailed, DiskFull: correct the cause, and repeat the call.
     """
     with closing(disk.lock(path)):
         _mark_as_restoring(disk, path, identity)
@@ -79,7 +83,7 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
         file.truncate(0)
         file.pwrite(encode_meta(identity), 0)
         file.sync()
-    disk.fsync_dir(path)  # before anything else has a name
+    disk.fsync_dir(path)  # the marker must be durable before any other file appears
     disk.fsync_dir(path.parent)
     for directory in _DIRECTORIES:
         if directory in names:
@@ -102,7 +106,7 @@ def _remove_all(disk: Disk, directory: Path) -> None:
 
 
 def read_identity(disk: Disk, path: Path) -> Identity | None:
-    """Return which node a data directory belongs to; None: it has no META yet.
+    """Return the identity of a data directory, or None if it has no META yet.
 
     Raises:
       DataDirUnusable: META is damaged.
@@ -114,10 +118,10 @@ def read_identity(disk: Disk, path: Path) -> Identity | None:
 
 
 def refuse_older_programs(disk: Disk, path: Path) -> None:
-    """Let META say that programs without history files must not start on this data directory, durably.
+    """Durably raise the format version in META, so that programs that do not know history files refuse to start here.
 
     Raises:
-      DiskFailed, DiskFull: META is as it was, or says so.
+      DiskFailed, DiskFull: META is intact, with either the old version or the new one.
     """
     for name in (META, META_RESTORING):
         data = read_if_there(disk, path / name, META_BYTES_MAX)
@@ -127,17 +131,20 @@ def refuse_older_programs(disk: Disk, path: Path) -> None:
 
 
 def replaced_path(path: Path, identity: Identity) -> Path:
-    """Where the directory of `identity` is kept once another one has taken its place at `path`."""
+    """Return where the data directory of `identity` is kept after another one has replaced it at `path`."""
     return path / f"{FORMER}{identity.cluster_id:016x}"
 
 
 def finish_replacement(disk: Disk, path: Path) -> None:
-    """Finish a replacement at `path`, whose lock the caller holds. Raises as `read_identity`, and DiskFull."""
+    """Finish a pending replacement at `path`. The caller holds the lock.
+
+    Raises the same errors as `read_identity`, and DiskFull.
+    """
     names = disk.listdir(path)
     if NEXT not in names:
         return
-    # A process that was killed in here may have left names that are in memory only. The target directories come first: a name may be
-    # there twice, but never nowhere.
+    # A process that was killed during this function may have left renames that are not durable. Sync the targets first,
+    # so that after a crash a file may have two names, but always has one.
     for directory in (*(path / name for name in names if name.startswith(FORMER)), path, path / NEXT):
         disk.fsync_dir(directory)
     successor, present = read_identity(disk, path / NEXT), read_identity(disk, path)
@@ -151,11 +158,11 @@ def finish_replacement(disk: Disk, path: Path) -> None:
 
 
 def _move(disk: Disk, source: Path, target: Path) -> None:
-    """Move what belongs to the data directory `source`, durably, and its META last."""
+    """Durably move the files of the data directory `source` to `target`, META last."""
     directories = [name for name in disk.listdir(source) if name in _DIRECTORIES]
     for name in directories:
         disk.mkdir(target / name)
-    disk.fsync_dir(target)  # a file may not have moved into a directory that is not there
+    disk.fsync_dir(target)  # the folders must be durable before files move into them
     disk.fsync_dir(target.parent)
     for name in directories:
         _rename_all(disk, source / name, target / name, disk.listdir(source / name))

@@ -1,12 +1,12 @@
 """Remember the last start of every peer: its directory id, its number of starts, and the nonce of that start.
 
-A node that comes back with another data directory, or with an older copy of its own, is recognised by this. The handshake decides what
-follows (wire/hello.py).
+This reveals a peer that returns with another data directory, or with an older copy of its own. The handshake decides
+what happens then (wire/hello.py).
 
-    PEERS   a framed protobuf `Peers` (framed_file.py, proto/storage.proto)
+    PEERS   a framed protobuf `Peers` (files/framed_file.py, proto/storage.proto)
 
-If the file cannot be read, the node starts with an empty one. That costs a warning, never money. After `bankd force-new-cluster` the file
-also names the node itself.
+If the file cannot be read, the node starts with an empty one. A warning may be missed then, but no money is at risk.
+After `bankd force-new-cluster` the file also names the node itself.
 
 Limits: a peer that left the cluster is remembered forever, in about 80 bytes.
 """
@@ -27,13 +27,13 @@ PEERS_BYTES_MAX: Final = 1 << 20
 
 
 class PeerStarts:
-    """The file of one node. Owned by one thread at a time; blocks.
+    """The PEERS file of one node. Its methods block, and only one thread may use it at a time.
 
-    `damage`: why what an earlier start had noted could not be read; None: it was, or there was none.
+    `damage` says why the existing file could not be read. It is None if the file was read or did not exist.
     """
 
     def __init__(self, disk: Disk, directory: Path) -> None:
-        """Read PEERS in a data directory. A disk that does not give it back has damaged it."""
+        """Read PEERS from a data directory. A read error counts as damage, and is not raised."""
         self.damage: str | None = None
         self._disk = disk
         self._path = directory / PEERS
@@ -48,14 +48,14 @@ class PeerStarts:
 
     @property
     def seen(self) -> Mapping[NodeId, Start]:
-        """What is noted of every peer that was ever met."""
+        """The last recorded start of every peer that this node has ever met."""
         return self._seen
 
     def note(self, news: Mapping[NodeId, Start]) -> None:
-        """Take note of peers that were met, durably, each in the place of what was known of it.
+        """Durably record the starts of these peers, replacing their earlier records.
 
         Raises:
-          DiskFailed, DiskFull: it is not noted.
+          DiskFailed, DiskFull: `seen` is unchanged.
         """
         seen = {**self._seen, **news}
         if seen == self._seen:
@@ -73,9 +73,10 @@ def encode_peers(seen: Mapping[NodeId, Start]) -> bytes:
 
 
 def decode_peers(data: bytes) -> dict[NodeId, Start]:
-    """Return what the file's bytes say.
+    """Decode the content of PEERS.
 
-    Raises ValueError: they are damaged, or a newer program's; says what was expected.
+    Raises:
+      ValueError: it is damaged, or a newer program wrote it. The message says what was expected.
     """
     found = storage_pb2.Peers()
     if (damage := read_framed(data, found)) is not None:

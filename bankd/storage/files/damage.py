@@ -6,10 +6,13 @@ from bankd.errors import NodeError
 
 
 class SnapshotDamaged(NodeError):
-    """A snapshot is not what was written. Raised by every reader; caught by the store, which takes the older
-    one, and by the code that sends or receives it. The file is not changed, and reading it again does not help.
+    """A snapshot or a history file differs from what was written.
 
-    `expected`, and the `offset` at which, are for those who list damage; None: it has no one place. `path`: the file, which may be a history file.
+    Every reader raises this error. The store catches it and falls back to the older snapshot; the code that sends or
+    receives snapshots catches it too. The file is left unchanged, and reading it again does not help.
+
+    Tools that list damage use the attributes: `path` is the file, `expected` says what should be there, and `offset`
+    says where, or is None if the damage has no single position.
     """
 
     reason = "SNAPSHOT_DAMAGED"
@@ -22,5 +25,5 @@ class SnapshotDamaged(NodeError):
 
 
 def damaged(path: Path, offset: int, expected: str) -> SnapshotDamaged:
-    """Name the file, the place and what should be there."""
+    """Make an error that names the file, the offset, and what was expected there."""
     return SnapshotDamaged(f"{path} at byte {offset}: expected {expected}", expected, offset, path)

@@ -30,19 +30,21 @@ class Readable(Protocol):
 
 
 class DiskFile(Protocol):
-    """An open file. Offsets and sizes are bytes. Every method raises DiskFailed, for lack of room DiskFull."""
+    """An open file. Offsets and sizes are in bytes. Every method may raise DiskFailed,
+    or DiskFull if space runs out.
+    """
 
     def pread(self, size: int, offset: int) -> bytes:
         """Return up to `size` bytes; fewer only at the end of the file."""
 
     def read_ahead(self, size: int, offset: int) -> None:
-        """Begin to fetch bytes that will be read soon, without waiting for them. Only a hint: it raises nothing."""
+        """Start fetching bytes that will be read soon, without waiting. This is only a hint, and never raises."""
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
-        """Write all of `data`, or raise with an unknown part of it written. Not durable by itself."""
+        """Write all of `data`, without making it durable. After an error, an unknown part of it has been written."""
 
     def sync(self) -> None:
-        """Make what was written durable, and as much metadata as reading it takes. One fdatasync."""
+        """Make the written data durable, with the metadata that is needed to read it. This is one fdatasync."""
 
     def size(self) -> int: ...
 
@@ -55,27 +57,32 @@ class DiskLock(Protocol):
     """The right of one process to use a directory."""
 
     def close(self) -> None:
-        """Release it. May be called again."""
+        """Release the lock. Calling this again does nothing."""
 
 
 class Disk(Protocol):
-    """A file system, as far as storage/ needs one. Every method but `lock` raises DiskFailed, for lack of room DiskFull."""
+    """The file system operations that storage/ needs.
+
+    Every method except `lock` may raise DiskFailed, or DiskFull if space runs out.
+    """
 
     def lock(self, directory: Path) -> DiskLock:
-        """Take the lock of a directory, which is made (mode 0700) where it is missing, with its missing parents.
+        """Lock a directory, creating it (mode 0700) and its parents if they are missing.
 
-        Held until it is closed, or until the process ends.
+        The lock is held until it is closed or the process ends.
 
         Raises:
-          DataDirLocked: another process has it.
-          DataDirUnusable: the directory cannot be made, or not be locked.
+          DataDirLocked: another process holds the lock.
+          DataDirUnusable: the directory cannot be created or locked.
         """
 
     def open(self, path: Path) -> DiskFile:
         """Open an existing file for reading and writing."""
 
     def create(self, path: Path) -> DiskFile:
-        """Open a file for reading and writing, making it (mode 0600) where it does not exist. Keeps its content."""
+        """Open a file for reading and writing. A missing file is created (mode 0600);
+        an existing one keeps its content.
+        """
 
     def listdir(self, path: Path) -> list[str]:
         """Return the names in a directory, sorted."""
@@ -101,7 +108,7 @@ class Disk(Protocol):
 
 
 def disk_failure(error: OSError, operation: str, path: Path) -> DiskFailed:
-    """Say in words what failed, and whether room or permission is what was missing."""
+    """Convert an OSError to DiskFull or DiskFailed, with a message that says what failed and what to do."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return DiskFull(
             f"{path}: {operation} found no room on the disk: {error.strerror} (free some, then start again)"
@@ -115,7 +122,10 @@ _R = TypeVar("_R")
 
 
 def _disk_operation(method: Callable[_P, _R]) -> Callable[_P, _R]:
-    """Turn the OSErrors of a method into disk failures, which name it and the file: that of an `OsFile`, or the first argument."""
+    """Decorate a method so that its OSErrors become disk failures that name the method and the file.
+
+    The file is that of the `OsFile`, or else the method's first argument.
+    """
 
     def guarded(*args: _P.args, **kwargs: _P.kwargs) -> _R:
         try:
@@ -138,7 +148,7 @@ class OsFile:
     @_disk_operation
     def pread(self, size: int, offset: int) -> bytes:
         parts: list[bytes] = []
-        # One call returns at most 2 GiB less a page; end of file is an empty answer.
+        # One call returns at most 2 GiB minus a page. An empty result means the end of the file.
         while size > 0 and (part := pread(self._descriptor, size, offset)):
             parts.append(part)
             size -= len(part)
@@ -150,12 +160,12 @@ class OsFile:
             with suppress(OSError):
                 os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_WILLNEED)
 
-    # Every transfer needs these two, so they do without the wrapper.
+    # Every transfer needs `pwrite` and `sync`, so they avoid the cost of the decorator.
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         try:
             written = pwrite(self._descriptor, data, offset)
-            # The kernel stops short when room runs out in mid-write; the next call then says why.
+            # The kernel writes only a part when space runs out. The next call then raises the error.
             while written < len(data):
                 written += pwrite(self._descriptor, data[written:], offset + written)
         except OSError as error:

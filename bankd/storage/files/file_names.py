@@ -12,7 +12,7 @@ STATE: Final = "STATE"  # in WAL
 SNAPSHOTS: Final = "snap"
 HISTORY: Final = "hist"
 NEXT: Final = "next"
-FORMER: Final = "former-"  # and the id of its cluster
+FORMER: Final = "former-"  # followed by the id of the former cluster
 
 SEGMENT_SUFFIX: Final = ".wal"
 SNAPSHOT_SUFFIX: Final = ".snap"
@@ -24,4 +24,4 @@ IDS_SUFFIX: Final = ".ids"  # of a segment of the id index
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file
 
-NOTHING: Final = frozenset({LOCK, "lost+found", ".DS_Store"})  # an empty directory may hold these
+NOTHING: Final = frozenset({LOCK, "lost+found", ".DS_Store"})  # a directory with only these counts as empty

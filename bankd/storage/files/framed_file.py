@@ -2,8 +2,9 @@
 
     file   u32 length · u32 CRC32C of the rest · the rest, a protobuf message (proto/entry.proto, proto/storage.proto)
 
-One is never changed in place: it is written under a temporary name, synced, renamed, and its directory synced. So a crash leaves the old
-one or the new one, complete, and a file that does not verify is corrupted.
+Such a file is never changed in place. It is written under a temporary name, synced and renamed, and then its directory
+is synced. So a crash leaves the complete old file or the complete new one, and a wrong checksum always
+means corruption.
 """
 
 import struct
@@ -26,7 +27,10 @@ def framed(body: bytes) -> bytes:
 
 
 def read_framed(data: bytes, message: Message) -> str | None:
-    """Fill `message` with what a file's bytes say, sound or not. Return what was expected of damaged bytes, None of sound ones."""
+    """Parse a file's bytes into `message`, even if they are damaged.
+
+    Return None if they are intact, and otherwise a description of what was expected.
+    """
     try:
         message.ParseFromString(data[_FRAME.size :])
     except DecodeError:
@@ -52,7 +56,7 @@ def require_format(path: Path | str, found: int, known: int) -> None:
 
 
 def read_if_there(disk: Disk, path: Path, bytes_max: int) -> bytes | None:
-    """Return a file's first bytes, None where there is no such file."""
+    """Return the first `bytes_max` bytes of a file, or None if it does not exist."""
     if path.name not in disk.listdir(path.parent):
         return None
     with closing(disk.open(path)) as file:
@@ -60,10 +64,10 @@ def read_if_there(disk: Disk, path: Path, bytes_max: int) -> bytes | None:
 
 
 def replace_file(disk: Disk, path: Path, data: bytes) -> None:
-    """Make a file of this content, or give the one that is there this content, durably.
+    """Create or replace a file, atomically and durably.
 
     Raises:
-      DiskFailed, DiskFull: it is the old one or the new one.
+      DiskFailed, DiskFull: the file has either its old content or the new one.
     """
     temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
     with closing(disk.create(temporary)) as file:

@@ -1,6 +1,7 @@
-"""Whose data directory this is, and the META file that says so.
+"""The identity of a data directory, and the META file that stores it.
 
-META is a framed protobuf `Meta` (framed_file.py, proto/entry.proto). Pure: bytes in, bytes out.
+META is a framed protobuf `Meta` (framed_file.py, proto/entry.proto). This module only encodes and decodes;
+it does no I/O.
 """
 
 import hashlib
@@ -13,22 +14,22 @@ from bankd.pb import entry_pb2
 from bankd.storage.files.framed_file import framed, read_framed, require_format
 from bankd.types import ClusterId, DirectoryId, NodeId
 
-FORMAT_VERSION: Final = 1  # of the directory as a whole; a higher one is refused
-FORMAT_WITH_HISTORY: Final = 2  # since snapshots may list history files, which older programs do not know
-META_BYTES_MAX: Final = 4096  # names are short; anything longer is not ours
+FORMAT_VERSION: Final = 1  # of the directory as a whole; unknown versions are refused
+FORMAT_WITH_HISTORY: Final = 2  # set once snapshots may list history files, which older programs do not know
+META_BYTES_MAX: Final = 4096  # names are short, so a real META is never longer
 
 
 @attrs.frozen
 class Identity:
     """Which node of which cluster a data directory belongs to.
 
-    `directory_id` is drawn when the directory is made: a node that lost its disk and came back
-    empty has another one, and must not vote as if it remembered.
+    `directory_id` is chosen at random when the directory is created. A node that lost its disk and returns empty has a
+    new one, which keeps it from voting as if it remembered its earlier votes.
 
-    `origin` is the content id of the backup that the cluster was restored from; empty: it began with nothing.
+    `origin` is the content id of the backup that the cluster was restored from. It is empty if the cluster began empty.
 
-    `id_given`: the cluster's id was given, by a seed or by chance. Otherwise it follows from the first members that the
-    configuration file names, which must stay the same then.
+    `id_given` means that the cluster id came from a seed or was chosen at random. Otherwise it is derived from the
+    first members in the configuration file, which then must not change.
     """
 
     cluster: str
@@ -40,8 +41,11 @@ class Identity:
 
 
 def restored_cluster_id(cluster_id: ClusterId, origin: bytes) -> ClusterId:
-    """The id of the cluster that was restored from the backup `origin`, where one of the same name and members that began
-    with nothing would have `cluster_id`. It is that, if `origin` is empty; 64 bits of a hash otherwise, never 0."""
+    """Return the id of a cluster that was restored from the backup `origin`.
+
+    `cluster_id` is the id that a cluster of the same name and members would have if it began empty. It is returned
+    unchanged if `origin` is empty. Otherwise the result is a 64-bit hash of both, and never 0.
+    """
     if not origin:
         return cluster_id
     text = cluster_id.to_bytes(8, "little") + origin
@@ -81,10 +85,13 @@ def decode_meta(data: bytes, where: str) -> Identity:
 
 @attrs.frozen
 class MetaFound:
-    """What META's bytes say, sound or not. Without `damage` there is an identity; with it, nothing here is certain."""
+    """The content of a META that may be damaged.
 
-    damage: str | None  # what was expected, not what was found
-    format_version: int  # 0: not known
+    If `damage` is None, there is an identity. Otherwise no field can be trusted.
+    """
+
+    damage: str | None  # describes what was expected instead
+    format_version: int  # 0 if unknown
     identity: Identity | None
 
 

@@ -1,10 +1,10 @@
-"""The lock of a data directory on a real disk: one process at a time.
+"""Lock a data directory on a real disk, so that only one process uses it at a time.
 
-LOCK in the directory is held with flock, so the kernel releases it when the process ends. The file holds the pid of the
-process that has it, for the error message of the next one.
+The file LOCK is locked with flock, so the kernel releases it when the process ends. It contains the pid of the holder,
+which a second process shows in its error message.
 
-Commands that only read a directory share the lock, and do not change the file. A node that starts meanwhile is refused, and names the process
-that had the directory last.
+Commands that only read a directory take a shared lock, and do not change the file. A node that starts meanwhile is
+refused, and its message names the last process that held the exclusive lock.
 """
 
 import os
@@ -28,8 +28,8 @@ class OsLock:
         """Take the lock of `directory`, which is made if it is missing.
 
         Raises:
-          DataDirLocked: another process has it; names its pid.
-          DataDirUnusable: the directory or the file in it cannot be made, or not be locked.
+          DataDirLocked: another process holds the lock. The message names its pid.
+          DataDirUnusable: the directory or the lock file cannot be created or locked.
         """
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -54,7 +54,7 @@ class OsLock:
             raise
 
     def close(self) -> None:
-        """Release it. May be called again."""
+        """Release the lock. Calling this again does nothing."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None
@@ -62,11 +62,13 @@ class OsLock:
 
 @contextmanager
 def shared_lock(directory: Path) -> Iterator[None]:
-    """Keep nodes from using the directory meanwhile. A directory without LOCK was never used, or is a copy, and needs no lock.
+    """Keep nodes from starting on the directory while the block runs.
+
+    A directory without LOCK was never used or is a copy, and needs no lock.
 
     Raises:
-      DataDirLocked: a process has it; names its pid.
-      DataDirUnusable: the file cannot be opened, or not be locked.
+      DataDirLocked: another process holds the exclusive lock. The message names its pid.
+      DataDirUnusable: the lock file cannot be opened or locked.
     """
     try:
         descriptor = os.open(directory / LOCK, os.O_RDONLY | os.O_CLOEXEC)

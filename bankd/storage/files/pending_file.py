@@ -2,17 +2,17 @@
 
 What a crash leaves, by the step that it interrupts:
 
-    append       a part under the temporary name. The next start of the store removes it
+    append       a partial file under the temporary name. The next start of the store removes it
     sync         the same. Nothing reads a temporary file, however much of it is durable
     rename       the old name, the new name, or both. The file is complete and durable under each
-    fsync_dir    the same, until it returns. Then the file is there to stay
+    fsync_dir    the same, until it returns. Then the new name is durable
 
-The file is synced while it grows, so that no single sync takes long: a sync of the log waits behind it. A pending file always begins empty. It
-never continues what an earlier process wrote, because after a failed sync those bytes may be readable from the page cache without ever
-reaching the disk.
+The file is synced while it grows, so that no single sync takes long, because a sync of the log would wait behind it. A
+pending file always begins empty. It never continues what an earlier process wrote, because after a failed sync those
+bytes may be readable from the page cache without ever reaching the disk.
 
-DiskFull does no harm to the node: abandon the file, and everything is as before. After any other DiskFailed the process ends, because the log
-is on the same disk.
+DiskFull does no harm to the node: abandon the file, and everything is as before. After any other DiskFailed the process
+ends, because the log is on the same disk.
 """
 
 from pathlib import Path
@@ -21,25 +21,27 @@ from typing import Final
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.disk import Disk
 
-# At most so much, and one piece, is written and not synced. fdatasync of the log at the same time measured p99 0.7 ms at
-# 128 KiB, 3.6 ms at 1 MiB (see wal.py); a file that grows wants its metadata synced each time as well.
+# A file is synced whenever this many bytes are unsynced. A concurrent fdatasync of the log measured p99 0.7 ms at
+# 128 KiB and 3.6 ms at 1 MiB (see log/wal.py). A growing file also needs its metadata synced each time.
 SYNC_BYTES: Final = 256 << 10
 
 
 def require_room(disk: Disk, path: Path, size_bytes: int, reserve_bytes: int) -> None:
-    """Raise DiskFull if a file that grows by so much would leave less than the reserve: the log needs it more."""
+    """Raise DiskFull if writing `size_bytes` more would leave less than `reserve_bytes` free for the log."""
     if reserve_bytes and (free_bytes := disk.free_bytes(path.parent)) < size_bytes + reserve_bytes:
         raise DiskFull(
-            f"{path}: {size_bytes} bytes more would leave less than {reserve_bytes} bytes of the {free_bytes} that are free "
-            "to the log (free some)"
+            f"{path}: {size_bytes} bytes more would leave less than {reserve_bytes} bytes of the {free_bytes} that are "
+            "free to the log (free some)"
         )
 
 
 class PendingFile:
-    """One file under a temporary name. Every method raises DiskFailed, DiskFull; then only `abandon` may follow."""
+    """One file under a temporary name. Every method may raise DiskFailed or DiskFull; after that,
+    call only `abandon`.
+    """
 
     def __init__(self, disk: Disk, path: Path, reserve_bytes: int = 0) -> None:
-        """Make the file, or empty the one that is there. It leaves that much room on the disk for others."""
+        """Create the file, or empty an existing one. Appends fail rather than leave less than `reserve_bytes` free."""
         self.path = path
         self.size = 0
         self.is_open = True  # neither published nor abandoned
@@ -56,7 +58,7 @@ class PendingFile:
             raise
 
     def append(self, data: bytes) -> None:
-        """Write at the end; make it durable if enough has gathered."""
+        """Write at the end of the file, and sync it once SYNC_BYTES are unsynced."""
         self._begin_step()
         require_room(self._disk, self.path, len(data), self._reserve_bytes)
         self._file.pwrite(data, self.size)
@@ -68,23 +70,23 @@ class PendingFile:
         self._sound = True
 
     def append_in_pieces(self, data: bytes) -> None:
-        """The same for any amount, so that no sync takes long."""
+        """Append data of any size in pieces of SYNC_BYTES, so that no sync takes long."""
         for begin in range(0, len(data), SYNC_BYTES):
             self.append(data[begin : begin + SYNC_BYTES])
 
     def publish(self, name: str) -> None:
-        """Make it durable, and then a file of that name in the same directory, durably."""
+        """Sync the file, and durably rename it to `name` in the same directory."""
         self._begin_step()
         self._file.sync()
-        self._close()  # Windows renames no file that is open.
+        self._close()  # Windows cannot rename an open file.
         self._disk.rename(self.path, self.path.parent / name)
         self._disk.fsync_dir(self.path.parent)
         self.is_open = False
 
     def abandon(self) -> None:
-        """Remove the file. After a failure during `publish` it may have its real name: it is whole, and stays.
+        """Remove the file, unless it was already published or abandoned.
 
-        Does nothing once it is published or abandoned.
+        If `publish` failed, the file may already have its final name. It is complete then, and is kept.
         """
         if not self.is_open:
             return

@@ -1,30 +1,30 @@
 """Set a damaged log aside, and create an empty one for a leader to refill.
 
-A node that lost something it once wrote keeps its identity and its term and vote, and starts. The file REFILL says that it
-must not be counted, and why, until a leader has brought it past everything that it may ever have acknowledged.
+A node that has lost data still starts, and keeps its identity, its term and its vote. The marker file REFILL says that
+it must not count towards a quorum, and why, until a leader has sent it everything that it may ever have acknowledged.
 
-    REFILL   a framed protobuf `Refill` (framed_file.py, proto/storage.proto)
+    REFILL   a framed protobuf `Refill` (files/framed_file.py, proto/storage.proto)
 
-    1. term and vote are read from the copy (state_file.py); if they are in doubt, everything stays as it is
-    2. what an earlier damage set aside is deleted
-    3. REFILL is written, durably: it names the number of the segment that the new log will begin with
-    4. the snapshots, if the state is void, and all segments get the suffix `.damaged`, durably
-    5. the new log appears, in one step, with that term and vote in it
+    1. Read term and vote from their copy (state_file.py). If they are in doubt, change nothing.
+    2. Delete the files that were set aside after earlier damage.
+    3. Write REFILL durably. It names the number of the new log's first segment.
+    4. Durably add the suffix `.damaged` to all segments, and to the snapshots if the state is void.
+    5. Create the new log atomically, with that term and vote in it.
 
-A crash before 3 leaves the damage to be found again. From there on `finish_setting_aside` does what is left: everything before 5 may
-be done twice, and once the new log's first segment is there nothing is (opening the log makes its name durable). The new
-log continues the numbers of the old one, so that a segment is never taken for one of the other log, and none of what is
-set aside is overwritten.
+After a crash before step 3, the next start finds the damage again. After a later crash, `finish_setting_aside` does the
+rest. The steps before 5 are safe to repeat, and none is repeated once the new log's first segment exists (opening the
+log makes its name durable). The new log continues the old one's segment numbers, so segments of the two are never
+confused, and no file that was set aside is overwritten.
 
 Invariants:
 - A directory without REFILL holds everything that its node acknowledged, as far as the node knows.
-- No step deletes, empties or changes what is being set aside.
+- No step deletes, empties or changes the files that are being set aside.
 
-A marker that is damaged itself still marks: the reason is unknown then, and the state is taken to be void.
+A damaged marker still counts as a marker. The reason is then unknown, and the state is assumed to be void.
 
-Limits: what is set aside takes the room of one log and two snapshots at most. It is kept until the next damage, and may
-be removed by hand at any time. A crash before 3 may cost what an earlier damage set aside, not what this one does;
-a marker that is damaged before 5 costs that too.
+Limits: the files that are set aside take the space of at most one log and two snapshots. They are kept until the next
+damage, and may be removed by hand at any time. A crash before step 3 may lose the files from earlier damage, but not
+those from this one. If the marker is damaged before step 5, these may be lost too.
 """
 
 from pathlib import Path
@@ -45,15 +45,18 @@ from bankd.storage.log.state_file import read_state
 from bankd.storage.log.wal import WalOptions, create_log
 
 FORMAT_VERSION: Final = 1
-REASON_CHARS_MAX: Final = 500  # an error's text with its paths
-REFILL_BYTES_MAX: Final = 4096  # a reason of that length in any script, and the rest
+REASON_CHARS_MAX: Final = 500  # enough for an error message with its paths
+REFILL_BYTES_MAX: Final = 4096  # enough for the longest reason in any script, and the other fields
 UNKNOWN_REASON: Final = f"not known, because {REFILL} is damaged"
 
 
 @attrs.frozen
 class RefillMarker:
-    """Why a node is to be refilled. `first_sequence`: of the new log's segments; 0: not known. `copied`: the directory is an
-    older copy, so that term and vote, though sound, may be old."""
+    """The content of REFILL: why the node must be refilled.
+
+    `first_sequence` is the number of the new log's first segment, or 0 if unknown. `copied` means that the directory is
+    an older copy, so its term and vote are intact but may be outdated.
+    """
 
     reason: str
     state_is_void: bool
@@ -65,12 +68,12 @@ class RefillMarker:
         return not self.first_sequence
 
     def has_new_log(self, last_sequence: int) -> bool:
-        """Whether the new log exists, if this is the number of the last segment in the directory."""
+        """Whether the new log exists, given the number of the last segment in the directory."""
         return not self.is_damaged and last_sequence >= self.first_sequence
 
 
 def read_marker(disk: Disk, directory: Path) -> RefillMarker | None:
-    """Return what REFILL in a data directory says; None: there is none.
+    """Read the marker of a data directory. Return None if there is none.
 
     Raises:
       DataDirForeign: a newer program wrote it.
@@ -90,18 +93,18 @@ def set_log_aside(
     state_is_void: bool,
     copied: bool = False,
 ) -> HardState:
-    """Mark a data directory, set its log aside, and begin a new one with the term and vote that are returned.
+    """Write the marker, set the log aside, and create a new log. Return the term and vote that it begins with.
 
-    The log must not be open. `reason` is for people. `state_is_void`: the snapshots go as well.
+    The log must not be open. `reason` is shown to the operator. With `state_is_void`, the snapshots are set aside too.
 
     Raises:
-      LogDamaged: term and vote are not certain; nothing was changed.
-      DataDirForeign: a file is another node's, or a newer program's.
-      DiskFailed, DiskFull: `finish_setting_aside` continues, if a marker is there.
+      LogDamaged: term and vote are in doubt. Nothing was changed.
+      DataDirForeign: a file belongs to another node, or a newer program wrote it.
+      DiskFailed, DiskFull: if the marker was written, `finish_setting_aside` can resume.
     """
     hard_state = _certain_hard_state(disk, directory, identity, reason)
     _delete_earlier(disk, directory)
-    earlier = read_marker(disk, directory)  # of a refill that has not ended: term and vote are still as old
+    earlier = read_marker(disk, directory)  # during an unfinished refill, term and vote may still be outdated
     copied = copied or (earlier is not None and earlier.copied)
     refill = RefillMarker(_legible(reason), state_is_void, _last_sequence(disk, directory) + 1, copied)
     replace_file(disk, directory / REFILL, encode_marker(refill))
@@ -110,17 +113,17 @@ def set_log_aside(
 
 
 def is_set_aside(disk: Disk, directory: Path, refill: RefillMarker) -> bool:
-    """Whether the log that a marker speaks of was replaced. If not, `finish_setting_aside` does it. Raises DiskFailed."""
+    """Whether the marked log has been replaced. If not, call `finish_setting_aside`. This may raise DiskFailed."""
     return refill.has_new_log(_last_sequence(disk, directory))
 
 
 def finish_setting_aside(
     disk: Disk, directory: Path, identity: Identity, options: WalOptions, refill: RefillMarker
 ) -> RefillMarker | None:
-    """Do what a crash left undone of `set_log_aside`, by what `read_marker` has read, and return the marker as it is then.
+    """Resume an interrupted `set_log_aside`, and return the resulting marker.
 
-    To be called at each start that finds a marker and not `is_set_aside`, when the data directory is open, and its log and
-    snapshots are not yet. Raises as `set_log_aside` does.
+    Call this at each start that finds a marker for which `is_set_aside` is false, after opening the data directory and
+    before opening its log and snapshots. Raises the same errors as `set_log_aside`.
     """
     if refill.is_damaged:
         is_void, copied = refill.state_is_void, refill.copied
@@ -152,9 +155,9 @@ def encode_marker(refill: RefillMarker) -> bytes:
 
 
 def decode_marker(data: bytes, path: Path) -> RefillMarker:
-    """Return what the marker's bytes say. A marker that cannot be read still marks the log as damaged.
+    """Decode a marker. A marker that cannot be read still marks the log as damaged.
 
-    Raises DataDirForeign: a newer program wrote them.
+    Raises DataDirForeign: a newer program wrote it.
     """
     found = storage_pb2.Refill()
     if read_framed(data, found) is not None:
@@ -164,7 +167,7 @@ def decode_marker(data: bytes, path: Path) -> RefillMarker:
 
 
 def marker_damage(data: bytes) -> str | None:
-    """Return what was expected of a damaged marker, None of a sound one."""
+    """Describe what was expected if a marker is damaged. Otherwise return None."""
     return read_framed(data, storage_pb2.Refill())
 
 
@@ -177,15 +180,16 @@ def _certain_hard_state(disk: Disk, directory: Path, identity: Identity, reason:
     found = read_state(disk, directory / WAL, identity)
     if found.newest is None or found.doubt is not None:
         raise LogDamaged(
-            f"this node lost a part of what it wrote ({reason}), and its term and vote with it: expected {found.doubt}; "
-            "it must not start again as it is, for it could vote twice in one term; everything is left in place, look "
-            f"at it with `bankd verify {directory}`. The others continue without this node while they are a majority"
+            f"this node lost a part of what it wrote ({reason}), and its term and vote with it: expected "
+            f"{found.doubt}; it must not start again as it is, for it could vote twice in one term; everything is left "
+            f"in place, look at it with `bankd verify {directory}`. "
+            "The others continue without this node while they are a majority"
         )
     return found.newest.hard_state
 
 
 def _last_sequence(disk: Disk, directory: Path) -> int:
-    """The number of the last segment; 0: there is none."""
+    """Return the number of the last segment, or 0 if there is none."""
     return max((sequence_in(name) or 0 for name in segment_names(disk, directory / WAL)), default=0)
 
 

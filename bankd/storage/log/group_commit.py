@@ -1,22 +1,21 @@
-"""Group commit: a thread that turns everything that waits into one write and one fdatasync.
+"""Group commit: a writer thread turns all waiting writes into one write and one fdatasync.
 
-While one sync runs, the next writes gather; under load the groups grow by themselves, and an idle
-log costs one sync per write. A second thread fills the next segment with zeros, so that a roll
-waits for nothing.
+While one sync runs, the next writes queue up. So groups grow with the load, and an idle log costs one sync per write. A
+second thread fills the next segment with zeros, so that a roll does not have to wait for that.
 
-The way to the thread and back costs more processor time than all else that a small write needs. So a
-caller may ask to commit one immediately, in its own thread (`commit_now`), and says how long it can wait.
-That is granted only while nothing else is in progress, the syncs of the recent past were that short, and
-the write fits into the present segment. So a disk that slows down, or hangs, is met by the thread alone,
-except for the one sync during which it began to; and the many syncs of a roll are the thread's as well.
+For a small write, the hand-over to the writer and back costs more processor time than everything else. So a caller may
+ask to commit in its own thread (`commit_now`), and says how long it can wait. This is granted only if no other write is
+in progress, recent syncs were that short, and the write fits into the current segment. A disk that slows down or hangs
+therefore blocks the caller for one sync at most, and after that only the writer. The many syncs of a roll always happen
+in the writer.
 
 Invariants:
-- writes become durable in the order of `submit` and `commit_now`, and `on_durable(n)` says that all up to n are;
-- `on_durable` is called only after a sync that covers it returned;
-- one thread at a time writes: the caller only while the writer has nothing to do;
-- `on_failed` is called once, for the first failure; no write is begun after it.
+- Writes become durable in the order of `submit` and `commit_now`. `on_durable(n)` covers all writes up to n.
+- `on_durable` is called only after a sync that covers those writes has returned.
+- Only one thread writes at a time: the caller writes only while the writer is idle.
+- `on_failed` is called once, for the first failure. No write starts after it.
 
-Both callbacks run on these threads: they hand over and return.
+Both callbacks run on these threads, so they must only pass the news on and return.
 """
 
 import threading
@@ -29,17 +28,17 @@ from bankd.core.raft.ready import Persist
 from bankd.storage.log.records import Write
 from bankd.storage.log.wal import Wal, log_write
 
-GROUP_WRITES_MAX: Final = 1024  # one batch's upper bounds: what waits longer goes into the next sync
-GROUP_BYTES_MAX: Final = 8 << 20  # of entry bodies; reached at hundreds of MB/s, below that the disk sets the pace
-NOW_BYTES_MAX: Final = (
-    64 << 10
-)  # of header and records of a write in the caller's thread: more takes long enough to be worth a hand-over
-MEAN_OVER: Final = 32  # writes; after one sync of 100 ms, the next dozens are expected to take milliseconds
-FIRST_MEAN_S: Final = 0.01  # slow until proven fast
+GROUP_WRITES_MAX: Final = 1024  # further writes wait for the next sync
+GROUP_BYTES_MAX: Final = 8 << 20  # of entry bodies; reached only at hundreds of MB/s
+# The limit for header and records of a write in the caller's thread. A larger write takes long enough to be worth
+# a hand-over.
+NOW_BYTES_MAX: Final = 64 << 10
+MEAN_OVER: Final = 32  # writes in the running mean; after one sync of 100 ms, it stays at milliseconds for dozens
+FIRST_MEAN_S: Final = 0.01  # assume a slow disk until syncs have been measured
 
 
 class GroupCommit:
-    """Owns an open Wal from here on, until `close` has returned."""
+    """Takes over an open Wal, and owns it until `close` returns."""
 
     def __init__(
         self,
@@ -51,20 +50,23 @@ class GroupCommit:
     ) -> None:
         """Start the threads.
 
-        `on_durable(write_seq, duration_s)`: all writes up to that number are durable; the duration is that of the
-        group's write and sync in seconds, 0.0 when there was nothing to write.
-        `on_failed(error)`: the log failed (DiskFailed, DiskFull) or we have a bug; the process must end.
-        `clock()`: seconds, from a clock that never steps back.
+        `on_durable(write_seq, duration_s)` reports that all writes up to that number are durable. The duration covers
+        the group's write and sync, and is 0.0 if there was nothing to write.
+
+        `on_failed(error)` reports that the log failed (DiskFailed, DiskFull) or that we have a bug.
+        The process must then end.
+
+        `clock()` returns seconds from a monotonic clock.
         """
         self._wal = wal
         self._on_durable = on_durable
         self._on_failed = on_failed
         self._clock = clock
         self._queue: SimpleQueue[Persist | None] = SimpleQueue()
-        self._rolled: SimpleQueue[bool] = SimpleQueue()  # true: fill a spare; false: end
-        self._failed = threading.Lock()  # taken forever by the first failure
-        self._submitted = 0  # writes handed to the writer: counted by the caller
-        self._finished = 0  # and those it is done with: counted by the writer
+        self._rolled: SimpleQueue[bool] = SimpleQueue()  # tells the filler to prepare a segment (True) or to end
+        self._failed = threading.Lock()  # acquired by the first failure, and never released
+        self._submitted = 0  # writes handed to the writer; only the caller changes this
+        self._finished = 0  # writes that the writer has finished; only the writer changes this
         self._mean_s = FIRST_MEAN_S  # running mean of a write and its sync
         self._filled_for = 0  # the segment for which the filler was last woken
         self._closing = False
@@ -74,18 +76,19 @@ class GroupCommit:
         self._filler.start()
 
     def submit(self, persist: Persist) -> None:
-        """Take in a write; never blocks. The caller bounds how much waits."""
+        """Queue a write without blocking. The caller limits the length of the queue."""
         self._submitted += 1
         self._queue.put(persist)
 
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None:
-        """Make a write durable before returning, if recent ones took at most `wait_s_max` on average; otherwise do nothing.
+        """Commit a write in the calling thread, if recent writes took at most `wait_s_max` on average.
 
-        Returns how long the write and its sync took in seconds (0.0 when there was nothing to write), or
-        None: submit it. `on_durable` is not called for it. For the thread that calls `submit`.
+        Return the seconds that the write and its sync took, or 0.0 if there was nothing to write. `on_durable` is not
+        called for this write. Return None if nothing was done; the caller must then `submit` the write. Only the thread
+        that calls `submit` may call this.
 
         Raises:
-          DiskFailed: as reported to `on_failed`; what is on the disk is unknown.
+          DiskFailed: the state of the disk is unknown. `on_failed` receives the error too.
         """
         if self._submitted != self._finished or self._mean_s > wait_s_max or self._failed.locked():
             return None
@@ -103,9 +106,10 @@ class GroupCommit:
         return self._end_write(began_s)
 
     def close(self) -> None:
-        """Finish what was submitted, end both threads, close the log. Blocks; a hung disk hangs it.
+        """Finish the submitted writes, stop both threads, and close the log.
 
-        Nothing may be submitted any more. Both callbacks may still come while this runs, none after.
+        This blocks for as long as the disk does. Nothing may be submitted afterwards. Both callbacks may still be
+        called while this runs, but not after it returns.
         """
         self._closing = True
         self._queue.put(None)
@@ -120,20 +124,22 @@ class GroupCommit:
                 duration_s = self._write(writes) if writes else 0.0
                 self._on_durable(group[-1].write_seq, duration_s)
                 self._finished += len(group)
-        except Exception as error:  # the thread's edge: whatever ended it must end the process
+        except Exception as error:  # any error that ends this thread must end the process
             self._fail(error)
         finally:
             self._rolled.put(False)
 
     def _next_group(self) -> list[Persist]:
-        """Wait for a write and return it with all that wait behind it; nothing when closing."""
+        """Wait for a write, and return it together with those queued behind it. An empty list means that the log
+        is closing.
+        """
         queue = self._queue
         group: list[Persist] = []
         size = 0
         while not group or (not queue.empty() and len(group) < GROUP_WRITES_MAX and size < GROUP_BYTES_MAX):
             persist = queue.get()
             if persist is None:
-                queue.put(None)  # found again after this group
+                queue.put(None)  # the next call must see it too
                 break
             group.append(persist)
             for entry in persist.entries:
@@ -141,7 +147,7 @@ class GroupCommit:
         return group
 
     def _write(self, writes: Sequence[Write]) -> float:
-        """Make a group durable; returns how long that took in seconds."""
+        """Make a group durable, and return how many seconds that took."""
         began_s = self._clock()
         self._wal.write(writes)
         self._wal.sync()
@@ -161,7 +167,7 @@ class GroupCommit:
                 for _ in self._wal.preallocate_next():
                     if self._closing:
                         return
-        except Exception as error:  # as above
+        except Exception as error:  # any error that ends this thread must end the process
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:

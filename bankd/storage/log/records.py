@@ -1,22 +1,24 @@
-"""Records and batches of the log, as bytes. Pure: no files.
+"""Encode and decode the records and batches of the log. This module does no I/O.
 
-A **record** holds one entry, one hard state, the seal of a segment, or a new base: the log continues after a snapshot,
-and nothing before counts. A **batch** is what one write
-wrote: a header, records, and zeros up to the end of its last 512-byte sector. A batch
-begins on a sector and owns its sectors alone, so a sector that is durable is never written again.
-Its data, header and records, are contiguous; only bytes that would be on an edge of a sector
-move after the data, those on back edges first. All numbers are little-endian.
+A **record** holds one entry, one hard state, the seal of a segment, or a new base. A base means that the log continues
+after a snapshot, and that all earlier entries are void.
+
+A **batch** is the result of one write: a header, records, and zeros up to the end of its last 512-byte sector. A batch
+begins on a sector boundary and shares no sector with another batch, so a durable sector is never written again. The
+first and last byte of each sector, its **edges**, are 0xFF; they show whether the batch was written completely
+(scan.py). Header and records are contiguous, except that the bytes displaced by edges are stored after them, those from
+back edges first. All numbers are little-endian.
 
     sector of a batch   0xFF · 510 bytes · 0xFF
     batch header        u32 data bytes · u32 sector in the file · u64 segment nonce · u64 batch number
                         · u32 running CRC so far · u32 CRC32C of these 28 bytes
     record              u32 body bytes · u32 CRC32C · u64 index · u64 term · u8 type · body
 
-The running CRC links everything in order: a batch header is stamped with it, the header's own CRC
-continues it, and every record's CRC is seeded with the one before. A valid record at another place,
-or in another order, does not verify. The edges of its sectors show whether a batch was written whole (scan.py).
+A running CRC chains everything in order. Each batch header contains the CRC so far, so the header's own CRC continues
+the chain, and each record's CRC is seeded with the previous one. So a valid record fails its check if it is in another
+place or in another order.
 
-Invariant: a batch is all or nothing. Its hard state and entries were asked for together.
+Invariant: a batch takes effect completely or not at all, because Raft needs its hard state and its entries together.
 """
 
 import struct
@@ -35,23 +37,25 @@ BATCH_BYTES_MAX: Final = 2**31  # keeps lengths inside u32 with room to spare
 
 @unique
 class RecordType(IntEnum):
-    """Types that are not entries. Below 64 the number is the entry's EntryType. Never reused."""
+    """The types of records that are not entries. Numbers below 64 are an EntryType. A number is never reused."""
 
-    HARD_STATE = 64  # term; body: the node voted for, empty for none
-    SEAL = 65  # the last record of a segment; index: the log's next
+    HARD_STATE = 64  # holds the term; the body is the node voted for, or empty
+    SEAL = 65  # the last record of a segment; holds the log's next index
     BASE = 66  # index and term of the last entry that an installed snapshot covers
 
 
 @frozen
 class Seal:
-    """Nothing follows in this segment."""
+    """Marks the end of a segment."""
 
     next_index: LogIndex
 
 
 @frozen
 class Base:
-    """The log starts again after this entry, which a durable snapshot covers. Written like an entry without body."""
+    """Restarts the log after this entry, which a durable snapshot covers. It is encoded like an entry without
+    a body.
+    """
 
     index: LogIndex
     term: Term
@@ -64,7 +68,7 @@ Write = tuple[HardState | None, Sequence[Entry | Base]]  # what must become dura
 
 EDGE: Final = b"\xff"  # the first and the last byte of each sector of a batch
 ZERO: Final = b"\0"
-_SHOWN_BYTES: Final = 8  # of what was found in place of what was expected
+_SHOWN_BYTES: Final = 8  # how many unexpected bytes an error message shows
 _BATCH_HEADER: Final = struct.Struct("<IIQQI")
 _RECORD_COVERED: Final = struct.Struct("<IQQB")  # body bytes, index, term, type: what the CRC covers besides the body
 _RECORD_HEADER: Final = struct.Struct("<IIQQB")
@@ -72,15 +76,15 @@ _CRC: Final = struct.Struct("<I")
 
 BATCH_HEADER_BYTES: Final = _BATCH_HEADER.size + _CRC.size
 RECORD_HEADER_BYTES: Final = _RECORD_HEADER.size
-_CONTENT_BYTES: Final = SECTOR_BYTES - 2 * len(EDGE)  # of a batch in each of its sectors
-DATA_AT: Final = len(EDGE)  # where the header of a batch begins in it
+_CONTENT_BYTES: Final = SECTOR_BYTES - 2 * len(EDGE)  # the room for data in one sector
+DATA_AT: Final = len(EDGE)  # the offset of the header in a batch
 _BACK: Final = SECTOR_BYTES - len(EDGE)  # offset of a sector's back edge
 _ENTRY_TYPES: Final = {int(entry_type): entry_type for entry_type in EntryType}
 
 
 @frozen
 class Place:
-    """The place of a batch in the log: what it must continue."""
+    """The position of a batch in the log, with the values that its header must have there."""
 
     nonce: int
     sector: int
@@ -111,9 +115,9 @@ class Batch:
 
 
 class BatchDamaged(Exception):
-    """Bytes that are not the batch that belongs here. Raised by `read_batch`, caught by `scan` alone.
+    """The bytes at a place are not the batch that belongs there. `read_batch` raises this, and only `scan` catches it.
 
-    `records` are those in front of the damage that have a right checksum.
+    `records` are the records before the damage whose checksums are correct.
     """
 
     def __init__(self, expected: str, records: Sequence[Record] = ()) -> None:
@@ -122,7 +126,9 @@ class BatchDamaged(Exception):
 
 
 def padded_size(data_bytes: int) -> int:
-    """Return the bytes on disk of a batch with that much header and records: whole sectors."""
+    """Return the size on disk, in bytes, of a batch with `data_bytes` of header and records.
+    It is a multiple of a sector.
+    """
     return -(-data_bytes // _CONTENT_BYTES) * SECTOR_BYTES
 
 
@@ -138,7 +144,10 @@ def data_size(writes: Sequence[Write]) -> int:
 
 
 def encode_batch(place: Place, writes: Sequence[Write], data_bytes: int | None = None) -> tuple[bytearray, int]:
-    """Return the batch's bytes and the running CRC after it. Bodies are copied once. `data_bytes`: `data_size(writes)`, if it is known."""
+    """Return the batch's bytes and the running CRC after it. Bodies are copied only once.
+
+    A caller that already knows `data_size(writes)` may pass it as `data_bytes`.
+    """
     return _encode(place, data_size(writes) if data_bytes is None else data_bytes, _rows(writes))
 
 
@@ -148,7 +157,7 @@ def encode_seal(place: Place, next_index: LogIndex) -> tuple[bytearray, int]:
 
 
 def read_header(data: bytes, offset: int) -> BatchHeader | None:
-    """Return the batch header in the sector at `offset` if there is a sound one, wherever it may belong."""
+    """Return the valid batch header at `offset`, or None. This does not check that the header belongs at this place."""
     start = offset + DATA_AT
     if data[offset:start] != EDGE or start + BATCH_HEADER_BYTES > len(data):
         return None
@@ -163,7 +172,7 @@ def read_header(data: bytes, offset: int) -> BatchHeader | None:
 def read_batch(data: bytes, place: Place) -> Batch:
     """Return the batch that belongs at `place` of the segment whose bytes are `data`.
 
-    Lengths are checked against the batch, and the batch against the file, before anything is cut out.
+    Lengths are checked against the batch, and the batch against the file, before any bytes are sliced.
 
     Raises:
       BatchDamaged: other bytes are there; the message says what was expected.
@@ -193,7 +202,7 @@ def read_batch(data: bytes, place: Place) -> Batch:
 
 
 def shown(data: bytes, offset: int) -> str:
-    """Describe the bytes at `offset`, which are not the expected ones."""
+    """Describe the unexpected bytes at `offset` for an error message."""
     found = data[offset : offset + _SHOWN_BYTES]
     if not found:
         return "the end of the file"
@@ -201,7 +210,7 @@ def shown(data: bytes, offset: int) -> str:
 
 
 def _described(place: Place, expected: Place) -> str:
-    """Name a place, but not its nonce, which stays between the log and its readers."""
+    """Describe a place for an error message. The nonce is left out, because it must stay secret (see scan.py)."""
     whose = "" if place.nonce == expected.nonce else " of another segment"
     return f"batch {place.number}{whose} in sector {place.sector} after checksum {place.running_crc:08x}"
 
@@ -244,7 +253,7 @@ def _encode(place: Place, data_bytes: int, rows: Iterable[_Row]) -> tuple[bytear
     crc = crc32c(covered)
     at = DATA_AT + BATCH_HEADER_BYTES
     batch[DATA_AT:at] = covered + _CRC.pack(crc)
-    view = memoryview(batch)  # assigning through it copies a body once, a slice of the bytearray would twice
+    view = memoryview(batch)  # assigning to a view copies a body once; assigning to the bytearray copies it twice
     for index, term, record_type, body in rows:
         crc = _record_crc(crc, len(body), index, term, record_type, body)
         _RECORD_HEADER.pack_into(batch, at, len(body), crc, index, term, record_type)
@@ -258,8 +267,8 @@ def _encode(place: Place, data_bytes: int, rows: Iterable[_Row]) -> tuple[bytear
 
 
 def _make_edges(batch: bytearray, end: int) -> None:
-    """Make room for the edges: the data bytes there, up to `end`, move after the data."""
-    if len(batch) == SECTOR_BYTES:  # nearly always, on a log that is not written fast: there is room already
+    """Write the edges of all sectors. The data bytes that they displace are moved behind `end`."""
+    if len(batch) == SECTOR_BYTES:  # the usual case on a log with little load; no byte is displaced
         batch[0] = batch[_BACK] = EDGE[0]
         return
     moved = batch[_BACK:end:SECTOR_BYTES] + batch[SECTOR_BYTES:end:SECTOR_BYTES]
@@ -270,8 +279,8 @@ def _make_edges(batch: bytearray, end: int) -> None:
 
 
 def _undo_edges(batch: bytes, end: int) -> tuple[bytes, bytes]:
-    """Return the data, from byte `DATA_AT` to `end`, as it was before it had edges; and the bytes after all of it."""
-    if len(batch) == SECTOR_BYTES:  # nearly always, on a log that is not written fast
+    """Reverse `_make_edges`. Return the batch up to `end` with the displaced bytes put back, and the padding."""
+    if len(batch) == SECTOR_BYTES:  # the usual case on a log with little load
         return batch[:end], batch[end : -len(EDGE)]
     backs, fronts = len(range(_BACK, end, SECTOR_BYTES)), len(range(SECTOR_BYTES, end, SECTOR_BYTES))
     spaces = list(_free_after(end, backs + fronts))
@@ -283,7 +292,7 @@ def _undo_edges(batch: bytes, end: int) -> tuple[bytes, bytes]:
 
 
 def _free_after(start: int, size: int) -> Iterator[slice]:
-    """Give where the next `size` bytes from `start` on are that are not edges."""
+    """Yield slices that cover `size` bytes from `start` on, skipping the edges."""
     while size > 0:
         in_sector = start % SECTOR_BYTES
         if in_sector in (0, _BACK):

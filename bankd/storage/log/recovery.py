@@ -1,21 +1,22 @@
 """Read a log: segments in order, batches in order. A later entry replaces an earlier one at its index.
 
-Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log up to a torn last
-write. Any other damage raises an error that names the file and the byte: the log is never cut elsewhere, and no part is skipped.
-Only `bankd verify` continues after damage, to list all of it (offline/log_check.py).
+Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log
+up to a torn last write. Any other damage raises an error that names the file and the byte: the log is never cut
+elsewhere, and no part is skipped. Only `bankd verify` continues after damage, to list all of it (offline/log_check.py).
 
-Checked beyond checksums:
+Besides the checksums, the reader checks that:
 - sequence numbers have no gaps and no duplicates
 - each segment begins at the index, the batch and the CRC at which the one before it ended
-- every segment but the last is sealed, and a sealed one has a successor. The successor is made before the seal is written, so a missing
-  last segment is noticed
+- every segment but the last is sealed, and a sealed one has a successor. The successor is made before the seal is
+  written, so a missing last segment is noticed
 - indexes have no gaps, from 1 on or from a snapshot on, and terms never fall
 
-Old segments may have been deleted, the oldest first, once a snapshot covered them. The name of the first remaining segment says at which
-index the log continues; the caller says up to which index a snapshot reaches (`covered_index`).
+Old segments may have been deleted, the oldest first, once a snapshot covered them. The name of the first remaining
+segment says at which index the log continues; the caller says up to which index a snapshot reaches (`covered_index`).
 
-Limits: if zeros replace a whole synced last batch, it looks as if it had never been written. The copy of term and vote (state_file.py) shows
-that if the batch held one of them; otherwise only the peers can show it. The same is true of a log that was restored from an older copy.
+Limits: if zeros replace a whole synced last batch, it looks as if it had never been written. If the batch held a term
+or a vote, their copy (state_file.py) reveals the loss; otherwise only the peers can detect it. The same is true of a
+log that was restored from an older copy.
 """
 
 from collections.abc import Mapping
@@ -58,7 +59,7 @@ class TornTail:
 
 @attrs.frozen
 class Recovered:
-    """What the log remembers. `entries` are contiguous, and begin after `base_index`."""
+    """The state that was read from the log. `entries` are contiguous, and begin after `base_index`."""
 
     hard_state: HardState
     entries: tuple[Entry, ...]
@@ -68,7 +69,7 @@ class Recovered:
 
     @property
     def is_empty(self) -> bool:
-        """Nothing was ever written: the node's first start, or one that ended before its first write."""
+        """Whether nothing was ever written: this is the node's first start, or earlier ones ended before any write."""
         return not self.entries and not self.base_index and self.hard_state == HardState()
 
     @property
@@ -81,13 +82,13 @@ class Recovered:
     def continues(self, index: LogIndex, term: Term) -> bool:
         """Whether the log continues the snapshot that was taken after this entry."""
         if index == self.base_index:
-            return True  # the log has no term left to compare, and needs none: what it dropped was committed
+            return True  # no term is left to compare, and none is needed: dropped entries were committed
         return self.base_index < index <= self.last_index and self.entry_at(index).term == term
 
 
 @attrs.frozen
 class SegmentEnd:
-    """Where a segment ends, and without a seal the next batch goes. `header` None: it is damaged."""
+    """The end of a segment. Unless it is sealed, the next batch goes there. `header` is None if it is damaged."""
 
     path: Path
     header: SegmentHeader | None
@@ -97,7 +98,7 @@ class SegmentEnd:
 
 @attrs.frozen
 class LastBatch:
-    """The only batch that may not be durable yet, though it reads well."""
+    """The last batch of the log. It is the only one that may be readable without being durable."""
 
     path: Path
     offset: int
@@ -111,13 +112,14 @@ class LogRead:
     header: SegmentHeader  # of the segment that the next batch goes to
     last_batch: LastBatch | None
     unused: Path | None  # a segment made by a roll that was interrupted before the seal
-    sizes: Mapping[str, int]  # bytes of each segment but that
+    sizes: Mapping[str, int]  # the size of each segment, except `unused`
 
 
 class LogReader:
-    """What a log holds, as far as it was read. `owner` None: the owner of the first segment.
+    """Reads segments one by one, and holds the state of the log so far.
 
-    `damaged` and `foreign` raise; a subclass may note the damage instead. Then what follows is read, but no longer applied.
+    If `owner` is None, the owner of the first segment is expected in all others. `damaged` and `foreign` raise errors.
+    A subclass may record the damage instead; later records are then still read, but no longer applied.
     """
 
     def __init__(self, owner: Owner | None, first_needed: LogIndex = FIRST_INDEX) -> None:
@@ -132,9 +134,9 @@ class LogReader:
         self.torn: TornTail | None = None
         self.last_batch: LastBatch | None = None
         self.unused: Path | None = None
-        self.end: SegmentEnd | None = None  # of the last segment; None: there is none, or damage hides it
+        self.end: SegmentEnd | None = None  # of the last segment; None if there is none, or damage hides it
         self.last_sequence = 0
-        self._base_term = Term(0)  # 0: not known
+        self._base_term = Term(0)  # 0 if unknown
 
     @property
     def next_index(self) -> LogIndex:
@@ -150,11 +152,11 @@ class LogReader:
         return Recovered(self.hard_state, tuple(self.entries), self.torn, self.base_index)
 
     def begins_too_late(self, covered_index: LogIndex) -> bool:
-        """Whether entries are missing between the log and a snapshot that covers the entries up to there."""
+        """Whether there is a gap between a snapshot that ends at `covered_index` and the beginning of the log."""
         return self.base_index > covered_index
 
     def read_segment(self, path: Path, data: bytes, *, is_last: bool) -> None:
-        """Read the next segment. `is_last`: no file follows it."""
+        """Read the next segment. `is_last` means that no file follows it."""
         self.check_name(path)
         header = self._read_header(path, data)
         if self.end is not None and not self.end.is_sealed:
@@ -179,7 +181,7 @@ class LogReader:
             return
         if self.last_sequence and sequence != self.last_sequence + 1:
             self.damaged(path, 0, f"segment {self.last_sequence + 1}, not {sequence}")
-        elif not self.last_sequence and sequence > 1:  # those before it were deleted
+        elif not self.last_sequence and sequence > 1:  # the earlier segments were deleted
             self._begin_after(LogIndex(first_index_of(path.name) - 1), Term(0))
         self.last_sequence = sequence
 
@@ -208,7 +210,7 @@ class LogReader:
         number, running_crc = 1, 0
         if self.end is not None:
             number, running_crc = self.end.place.number, self.end.place.running_crc
-        elif header.sequence > 1:  # those before it were deleted
+        elif header.sequence > 1:  # the earlier segments were deleted
             number, running_crc = header.first_batch, header.running_crc
         found = (header.first_index, header.first_batch, header.running_crc)
         if found != (self.next_index, number, running_crc):
@@ -239,7 +241,7 @@ class LogReader:
         return SegmentEnd(path, header, place, is_sealed)
 
     def _apply(self, record: Record) -> str | None:
-        """Take in one record; return what was expected instead if it cannot follow."""
+        """Apply one record. If it cannot follow the earlier ones, return a description of what was expected instead."""
         match record:
             case Entry():
                 return self._append(record)
@@ -262,7 +264,7 @@ class LogReader:
         term_before = self._term_at(LogIndex(entry.index - 1))
         if entry.term < term_before:
             return f"an entry of term {term_before} or later, not of {entry.term}"
-        if entry.index <= self.base_index:  # it replaced what was in a segment that is deleted
+        if entry.index <= self.base_index:  # it replaces entries of a deleted segment
             self._begin_after(LogIndex(entry.index - 1), Term(0))
         if entry.index < self._first_needed:
             self._begin_after(entry.index, entry.term)
@@ -277,7 +279,7 @@ class LogReader:
         self.base_index, self._base_term = index, term
 
     def _term_at(self, index: LogIndex) -> Term:
-        """The term of the entry at `index`, which is not beyond the last; 0: not known."""
+        """Return the term of the entry at `index`, or 0 if it is unknown. `index` must not be beyond the last entry."""
         if index > self.base_index:
             return self.entries[index - self.base_index - 1].term
         return self._base_term if index == self.base_index else Term(0)
@@ -293,11 +295,11 @@ def read_log(
 ) -> LogRead:
     """Read the whole log in `directory`. Holds one segment's bytes in memory, and the entries from `first_needed` on.
 
-    `covered_index`: a snapshot covers the entries up to there, so that the log need not hold them.
+    A snapshot covers the entries up to `covered_index`, so the log need not hold them.
 
     Raises:
       LogDamaged: the log is not what was written, and no unfinished write explains it.
-      DataDirForeign: a segment is another node's, or a newer program's.
+      DataDirForeign: a segment belongs to another node, or a newer program wrote it.
       DiskFailed: reading failed.
     """
     log, sizes = LogReader(Owner.of(identity), first_needed), dict[str, int]()
@@ -309,7 +311,7 @@ def read_log(
         data = read_file(disk, directory / name)
         log.read_segment(directory / name, data, is_last=name == names[-1])
         sizes[name] = len(data)
-        del data  # before the next one is read
+        del data  # free it before the next segment is read
     report("files of the log read", len(names), len(names))
     end = log.end
     assert end is not None, "damage was not raised"

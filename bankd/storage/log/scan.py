@@ -1,22 +1,24 @@
-"""Read the bytes of one segment batch by batch, and distinguish torn writes from corruption. Pure: no files.
+"""Read the bytes of one segment batch by batch, and distinguish torn writes from corruption. This module does no I/O.
 
-The scan continues after corruption where it can: a later sound batch says by its own header where the log stood. A starting node
-stops at the first corruption; only tools that inspect a log continue. Nothing is skipped silently:
-what the scan does not yield is zeros, or follows a seal.
+The scan continues after corruption where it can: the header of a later intact batch says where the log continues. A
+starting node stops at the first corruption; only tools that inspect a log continue. Nothing is skipped silently:
+bytes that the scan does not report are zeros, or follow a seal.
 
 Invariant: the places that it yields follow each other, and only the last can be a torn write.
 
-What a crash can leave: segments are filled with zeros before use, and a disk writes a sector in one direction, from its front or from
-its back, but may stop in the middle. Of several sectors any may be missing. That is why the first and the last byte of every sector of a
-batch are 0xFF (edges). Damage to the one batch that was not yet synced is therefore one of two things:
+What a crash can leave: segments are filled with zeros before use, and a disk writes a sector in one direction, from its
+front or from its back, but may stop in the middle. If a write has several sectors, any of them may be missing. That is
+why the first and the last byte of every sector of a batch are 0xFF (edges). Damage to the one batch that was not yet
+synced is therefore one of two things:
 
 - *A torn write*: some edge is 0x00, so this sector was not written whole. A flipped bit does not turn 0xFF into 0x00.
-- *Corruption*: everything else, and any damage with a later batch after it, because a batch is written only after the one before it
-  was synced. A later batch proves itself without the chain of checksums: by its own checksum, its sector number, a higher batch number, and
-  the segment's nonce. Clients never learn that nonce, so no entry's body can pose as a header.
+- *Corruption*: everything else, and any damage with a later batch after it, because a batch is written only after the
+  one before it was synced. A later batch is recognised without the chain of checksums, by its own checksum, its sector
+  number, a higher batch number, and the segment's nonce. Clients never learn that nonce,
+  so no entry's body can pose as a header.
 
-A torn write was never acknowledged, and the next start cuts it off. Corrupted entries may have been acknowledged, and stay (Alagappan et
-al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
+A torn write was never acknowledged, and the next start cuts it off. Corrupted entries may have been acknowledged, and
+stay (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
 """
 
 from collections.abc import Iterator
@@ -38,12 +40,12 @@ from bankd.storage.log.records import (
 from bankd.storage.log.segment import SegmentHeader, header_crc
 from bankd.types import frozen
 
-_ZEROS: Final = bytes(1 << 20)  # compared with so many at a time
+_ZEROS: Final = bytes(1 << 20)  # `is_zero` compares in pieces of this size
 
 
 @frozen
 class Sound:
-    """A batch as it was written. `after`: the place of the next one in this segment."""
+    """An intact batch. `after` is the place of the next batch in this segment."""
 
     place: Place
     batch: Batch
@@ -65,11 +67,11 @@ class TornWrite:
 
 @attrs.frozen
 class Corruption:
-    """Damage that no torn write explains. `later`: the next sound batch after it, if there is one."""
+    """Damage that a torn write cannot explain. `later` is the place of the next intact batch, if there is one."""
 
     place: Place
     expected: str
-    records: tuple[Record, ...]  # in front of the damage, with right checksums
+    records: tuple[Record, ...]  # the records before the damage whose checksums are correct
     later: Place | None
 
     def __str__(self) -> str:
@@ -87,7 +89,7 @@ def first_place(data: bytes, header: SegmentHeader) -> Place:
 
 
 def first_place_without_header(data: bytes) -> Place | None:
-    """Where to begin when the segment's own header cannot be read: the first batch header in its own sector."""
+    """Find where to scan a segment whose header is unreadable: at the first batch header that names its own sector."""
     for sector in range(1, len(data) // SECTOR_BYTES):
         header = read_header(data, sector * SECTOR_BYTES)
         if header is not None and header.place.sector == sector:
@@ -96,8 +98,10 @@ def first_place_without_header(data: bytes) -> Place | None:
 
 
 def scan(data: bytes, place: Place) -> Iterator[Found]:
-    """Yield what a segment holds from `place` on, up to its seal, to the zeros after the last batch, or to damage
-    without a sound batch after it."""
+    """Yield what a segment holds from `place` on.
+
+    The scan ends at the seal, at the zeros after the last batch, or at damage that no intact batch follows.
+    """
     while not _is_unwritten(data, place.offset):
         try:
             batch = read_batch(data, place)
@@ -153,7 +157,7 @@ def later_batch(data: bytes, place: Place) -> int | None:
 
 
 def unfinished(data: bytes, place: Place) -> str | None:
-    """Return which sign shows that the batch at `place` is a torn write; None: it is corrupted.
+    """Return the evidence that the batch at `place` is a torn write, or None if it is corrupted.
 
     The caller has made sure that there is no later batch after it.
     """

@@ -1,6 +1,6 @@
-"""Segments: the files that the log is cut into. Their names, their header, their making.
+"""Name, create and check segments, the files that make up the log.
 
-A segment is `<sequence>-<first index>.wal`: both in decimal, counted from 1. It is filled with zeros to
+A segment is named `<sequence>-<first index>.wal`. Both numbers are decimal and count from 1. It is filled with zeros to
 its capacity and synced under a temporary name before its header goes in, so that fdatasync later has
 no metadata to write, and so that a sector which is still zero was never written.
 
@@ -8,14 +8,15 @@ no metadata to write, and so that a sector which is still zero was never written
                           · u64 first batch · u64 nonce · u64 capacity · u32 running CRC so far
                           · u16 length of node id · node id · zeros · u32 CRC32C of all that
 
-The first index is the log's next one when the segment was begun; records inside may still
-overwrite lower ones (a new leader's entries replace a suffix, wherever that began).
+The first index is the log's next index at the time the segment was created. The segment may still hold lower indexes,
+because a new leader's entries can replace a suffix that began in an earlier segment.
 
-Invariant: a name that ends in .wal has a durable header. It appears by one rename, and nothing is
-written after the header before the directory is synced, but for the hard state that a log may begin with.
+Invariant: a file whose name ends in .wal has a durable header. It appears by one rename, and no batch is written before
+the directory is synced, except for the hard state that a new log may begin with.
 
-Filling 64 MiB with zeros takes a tenth of a second and more, too long for a commit to wait. So the next segment is preallocated, in
-steps. A file left over by an earlier run is used again, but every byte is written again, so no stale batch can ever be read.
+Filling 64 MiB with zeros takes a tenth of a second and more, too long for a commit to wait. So the next segment is
+preallocated, in steps. A file left over by an earlier run is used again, but every byte is written again,
+so no stale batch can ever be read.
 """
 
 import re
@@ -36,7 +37,7 @@ from bankd.storage.files.identity import Identity
 from bankd.storage.log.records import SECTOR_BYTES, Place, encode_batch
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId
 
-VERSION: Final = 2  # 1: batches with a trailer, and no edges; never released
+VERSION: Final = 2  # version 1 had batches with a trailer instead of edges, and was never released
 
 MAGIC: Final = b"BANKWAL\n"
 _HEADER: Final = struct.Struct("<8sIQQQQQQQIH")
@@ -46,7 +47,7 @@ _NAME: Final = re.compile(r"(\d{10})-(\d{20})\.wal")
 
 @attrs.frozen
 class Owner:
-    """Whose a segment is, by its own header."""
+    """The node that a segment belongs to, according to its header."""
 
     cluster_id: ClusterId
     node_id: NodeId
@@ -61,7 +62,7 @@ class Owner:
 
 
 class HeaderDamaged(Exception):
-    """Bytes that are not a segment's header; says what was expected. Raised by `parse_header`."""
+    """Raised by `parse_header` for bytes that are not a segment header. The message says what was expected."""
 
 
 @attrs.frozen
@@ -69,8 +70,8 @@ class SegmentHeader:
     sequence: int
     first_index: LogIndex
     first_batch: int
-    nonce: int  # random: batches of this segment carry it, and it is never sent anywhere
-    capacity: int  # bytes filled with zeros before use; one batch too large for any segment may go beyond
+    nonce: int  # random; every batch of the segment carries it, and it is never sent anywhere
+    capacity: int  # bytes filled with zeros before use; a single oversized batch may go beyond them
     running_crc: int  # of the log before this segment
 
     @property
@@ -79,12 +80,12 @@ class SegmentHeader:
 
 
 def damaged(path: Path, offset: int, expected: str) -> LogDamaged:
-    """Name the file, the place and what should be there. The log is left as it is."""
+    """Make an error that names the file, the offset, and what was expected there."""
     return LogDamaged(f"{path} at byte {offset}: expected {expected}")
 
 
 def sequence_in(name: str) -> int | None:
-    """Return the sequence number in a segment's name, None if no segment is called that."""
+    """Return the sequence number in a segment's name, or None if it is not the name of a segment."""
     match = _NAME.fullmatch(name)
     return None if match is None else int(match[1])
 
@@ -123,7 +124,7 @@ def header_crc(sector: bytes) -> int:
 
 
 def parse_header(data: bytes, path: Path) -> tuple[SegmentHeader, Owner]:
-    """Return what the header in the first sector of `data` says, whichever node it belongs to.
+    """Decode the header in the first sector of `data`, without checking which node it belongs to.
 
     Raises:
       HeaderDamaged: it is broken.
@@ -144,7 +145,7 @@ def parse_header(data: bytes, path: Path) -> tuple[SegmentHeader, Owner]:
 
 
 def cut_short(header: SegmentHeader, size: int) -> str | None:
-    """Return what was expected where a segment has become smaller than its zeros were, None if it has not."""
+    """Describe what was expected if a segment is smaller than its capacity. Otherwise return None."""
     if size >= header.capacity:
         return None
     return f"{header.capacity} bytes in this file, not {size}: it was cut after it was written"
@@ -159,10 +160,10 @@ def write_zeros(file: DiskFile, start: int, end: int) -> None:
 def begin(
     disk: Disk, prepared: Path, header: SegmentHeader, identity: Identity, hard_state: HardState | None = None
 ) -> tuple[DiskFile, int]:
-    """Turn a prepared file of zeros into the segment that `header` describes, durably.
+    """Durably turn a preallocated file of zeros into the segment that `header` describes.
 
-    `hard_state`: there together with the name, as the first batch; for the first segment of a log.
-    Returns the open segment and the CRC that its first batch continues.
+    The first segment of a log may be given a `hard_state`. It becomes the first batch, and is durable before the file
+    has its name. Return the open segment, and the CRC that its first batch continues.
     """
     sector = encode_header(header, identity)
     batch = b""
@@ -179,10 +180,10 @@ def begin(
 
 
 class PreallocatedSegment:
-    """At most one prepared file, always at the same path.
+    """A file of zeros at a fixed path, which will become the next segment.
 
-    Invariant: `ready` turns true only after all zeros are durable, and false only after the file has got another
-    name. `fill` touches nothing while it is true, so it can never write into a file that is becoming a segment.
+    Invariant: `ready` becomes true only after all zeros are durable, and false only after the file was renamed. `fill`
+    does nothing while `ready` is true, so it never writes into a file that is becoming a segment.
     """
 
     def __init__(self, disk: Disk, path: Path, capacity: int) -> None:
@@ -190,13 +191,14 @@ class PreallocatedSegment:
         self.path = path
         self.capacity = capacity  # bytes
         self.ready = False
-        self.size_bytes = 0  # that the file takes; what an earlier run left counts once it is filled again
+        self.size_bytes = 0  # the file's size; a file left by an earlier run counts only once it is filled again
 
     def fill(self, step_bytes: Callable[[], int], least_free_bytes: int = 0) -> Iterator[None]:
-        """Prepare the file, `step_bytes()` of zeros at a time; abandoning the iteration leaves it unprepared. Does
-        nothing while one is ready. With less than `least_free_bytes` on the disk, it leaves the file empty.
+        """Fill the file with zeros, yielding after each `step_bytes()`. If the iteration is abandoned,
+        the file is not ready.
 
-        Raises DiskFailed, DiskFull.
+        This does nothing if the file is ready. If less than `least_free_bytes` are free, it empties the file instead.
+        It may raise DiskFailed or DiskFull.
         """
         if self.ready:
             return
@@ -216,7 +218,7 @@ class PreallocatedSegment:
         self.ready = True
 
     def renamed(self) -> None:
-        """Take note that the prepared file is a segment now, under its own name: the next `fill` makes a new one."""
+        """Record that the file was renamed and is a segment now, so that the next `fill` creates a new one."""
         assert self.ready, "used a spare that was not prepared"
         self.ready = False
         self.size_bytes = 0

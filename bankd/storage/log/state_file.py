@@ -1,30 +1,34 @@
 """Keep a second copy of the term and the vote next to the log, so that a node notices when its log has lost them.
 
-`wal/STATE` has two slots of one sector each. A write goes to the older slot, so a crash leaves the newer one. Every start replaces the
-file (framed_file.py) and fills one slot. So nothing remains of a process that was killed, or whose sync failed, that can be read from the
-page cache but is not on the disk. All numbers are little-endian.
+`wal/STATE` has two slots of one sector each. A write goes to the older slot, so a crash leaves the newer one. Every
+start replaces the file (files/framed_file.py) and fills one slot. This discards any write of an earlier process that is
+readable from the page cache but not on the disk, because that process was killed or its sync failed.
+All numbers are little-endian.
 
     slot   u8 edge · magic · u32 version · u64 cluster id · u64 directory id · u64 sequence · u64 boots · u64 term
            · u8 bytes of node id · u8 bytes of the vote · node id · the node voted for
            · u8 starts remembered · their nonces, u64 each, the present one first · zeros
            · u32 CRC32C of all that · u8 edge
 
-`sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second. `boots` counts the starts of the
-node, and each start draws a nonce. A directory and an older copy of it can reach the same count, but never with the same nonce, so a peer
-that has met one of them recognises the other. If a peer has seen more starts than the node remembers, the node continues from the peer's
-count. A refilling node remembers only its present start: the earlier ones need no comparison any more.
+`sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second. `boots` counts
+the starts of the node, and each start draws a nonce. A directory and an older copy of it can reach the same count, but
+never with the same nonce, so a peer that has met one of them recognises the other. If a peer has seen more starts than
+the node remembers, the node continues from the peer's count. A refilling node remembers only its present start: the
+earlier ones need no comparison any more.
 
 Rules:
-- Term and vote are written to the log first, then to the copy, and only then does the node answer. If the copy is behind a sound log, a
-  crash came between the two. If it is ahead, the log has lost something that was synced.
-- Both edges of a slot have the same value, which changes with each write to the slot; at first they are zeros. A complete write leaves no old
-  edge, and no flipped bit restores one. So an unreadable slot with an old edge is harmless: it holds an interrupted write, or one that is
-  older than the other slot's. An unreadable slot without an old edge may have held the newest write.
-- `doubt` is set in that last case. The copy can then still prove that the log lost something, but it cannot replace the log.
+- Term and vote are written to the log first, then to the copy, and only then does the node answer. If the copy is
+  behind a sound log, a crash came between the two. If it is ahead, the log has lost something that was synced.
+- Both edges of a slot have the same value, which changes with each write to the slot; at first they are zeros. A
+  complete write replaces both old edges, and a flipped bit cannot restore one. So an unreadable slot with an old edge
+  is harmless: it holds an interrupted write, or one that is older than the other slot's. An unreadable slot without an
+  old edge may have held the newest write.
+- `doubt` is set in that last case. The copy can then still prove that the log lost something,
+  but it cannot replace the log.
 
-Limits: if a disk reports a write that it never made, that is noticed one write later. If both slots are lost, `boots` begins at 1 again,
-and peers take the node for an older copy. STARTS_MAX starts are remembered: an older copy that was started more often before it met a peer
-is not recognised by its nonces.
+Limits: if a disk reports a write that it never made, that is noticed one write later. If both slots are lost, `boots`
+begins at 1 again, and peers take the node for an older copy. STARTS_MAX starts are remembered: an older copy that was
+started more often before it met a peer is not recognised by its nonces.
 """
 
 import struct
@@ -47,10 +51,10 @@ from bankd.types import NO_STARTS, ClusterId, DirectoryId, NodeId, Starts, Term
 VERSION: Final = 1
 SLOTS: Final = 2
 STATE_BYTES: Final = SLOTS * SECTOR_BYTES
-STARTS_MAX: Final = 16  # remembered
+STARTS_MAX: Final = 16  # how many starts a slot remembers
 
 _MAGIC: Final = b"BANKVOT\n"
-_EDGES: Final = (0xAA, 0x55)  # no flip of a bit makes one of the other, or of the zeros before the first write
+_EDGES: Final = (0xAA, 0x55)  # no single bit flip turns one into the other, or into the initial zeros
 _HEADER: Final = struct.Struct("<B8sIQQQQQBB")
 _TRAILER: Final = struct.Struct("<IB")  # CRC32C, edge
 _COVERED_BYTES: Final = SECTOR_BYTES - _TRAILER.size
@@ -58,7 +62,7 @@ _COVERED_BYTES: Final = SECTOR_BYTES - _TRAILER.size
 
 @attrs.frozen
 class Slot:
-    """The content of one write."""
+    """The content of one slot of the file."""
 
     owner: Owner
     sequence: int
@@ -68,10 +72,10 @@ class Slot:
 
 @attrs.frozen
 class NewStart:
-    """What a process that starts on a log brings along.
+    """Describes the start of a process that opens a log.
 
-    `nonce`: drawn for this start, not 0. `boots_seen`: how many starts a peer has met; this one gets a higher number.
-    `refilling`: the starts before this one are forgotten.
+    `nonce` is random for each start, and not 0. `boots_seen` is the number of starts that a peer has seen; this start
+    gets a higher number. With `refilling`, all earlier starts are forgotten.
     """
 
     nonce: int
@@ -84,17 +88,20 @@ FIRST_START: Final = NewStart(0)  # for tools that talk to no peer
 
 @attrs.frozen
 class StateFound:
-    """The newest slot that reads well. `doubt`: what was expected, where a newer one may have been lost."""
+    """The result of reading the file.
+
+    `newest` is the newest valid slot. If a newer one may have been lost, `doubt` describes what was expected.
+    """
 
     newest: Slot | None
     doubt: str | None
 
 
 class StateFile:
-    """The copy of one node, open for writing. Owned by its log."""
+    """The STATE file of one node, open for writing. The node's log owns it."""
 
     def __init__(self, file: DiskFile, newest: Slot) -> None:
-        """See `begin`."""
+        """Use `begin` to create a StateFile."""
         self._file = file
         self._newest = newest
 
@@ -108,7 +115,7 @@ class StateFile:
         hard_state: HardState,
         start: NewStart,
     ) -> "StateFile":
-        """Make the copy of what a sound log says, and count one more start than was `found`; durable on return.
+        """Durably replace the file with the `hard_state` of an intact log, and with one more start than was `found`.
 
         Raises:
           DiskFailed, DiskFull.
@@ -127,14 +134,14 @@ class StateFile:
 
     @property
     def starts(self) -> Starts:
-        """The node's, this one included."""
+        """The node's starts, including the current one."""
         return self._newest.starts
 
     def write(self, hard_state: HardState) -> None:
         """Make a copy of this term and vote durable.
 
         Raises:
-          DiskFailed: never call again.
+          DiskFailed: the file must not be used again.
         """
         slot = attrs.evolve(self._newest, sequence=self._newest.sequence + 1, hard_state=hard_state)
         self._file.pwrite(encode_slot(slot), slot.sequence % SLOTS * SECTOR_BYTES)
@@ -146,10 +153,10 @@ class StateFile:
 
 
 def read_state(disk: Disk, directory: Path, identity: Identity) -> StateFound:
-    """Return what the copy in a log's directory says.
+    """Read the STATE file in a log's directory.
 
     Raises:
-      DataDirForeign: it is another node's, or a newer program's.
+      DataDirForeign: it belongs to another node, or a newer program wrote it.
       DiskFailed.
     """
     path = directory / STATE
@@ -165,7 +172,7 @@ def read_state(disk: Disk, directory: Path, identity: Identity) -> StateFound:
 
 
 def inspect_state(data: bytes, path: Path) -> StateFound:
-    """Return what the bytes of `path` say, whichever node they belong to.
+    """Decode the content of the STATE file `path`, without checking which node it belongs to.
 
     Raises:
       DataDirForeign: a newer program wrote them.
@@ -186,7 +193,10 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
 
 
 def find_lost_vote(logged: HardState, found: StateFound) -> str | None:
-    """Say what was expected of a log that reads well, but lacks a term or vote that the copy has; None: it has them."""
+    """Check that the log has not lost a term or a vote that the copy has.
+
+    Return None if it has not, and otherwise a description of what was expected.
+    """
     if found.newest is None:
         return None
     copied = found.newest.hard_state
@@ -196,7 +206,7 @@ def find_lost_vote(logged: HardState, found: StateFound) -> str | None:
 
 
 def encode_slot(slot: Slot) -> bytes:
-    """Return the sector that holds it."""
+    """Encode a slot as one sector."""
     node_id, voted_for = slot.owner.node_id.encode(), (slot.hard_state.voted_for or "").encode()
     edge = _edge_of(slot.sequence)
     header = _HEADER.pack(
@@ -218,7 +228,7 @@ def encode_slot(slot: Slot) -> bytes:
 
 
 def _rank(state: HardState) -> tuple[int, bool]:
-    """Terms only rise, and in each of them no vote may become one."""
+    """Return a key that orders hard states by age: terms only rise, and within a term a vote can only be added."""
     return state.term, state.voted_for is not None
 
 
@@ -231,7 +241,7 @@ def _edge_of(sequence: int) -> int:
 
 
 def _is_older(slot: Slot | None, sector: bytes, newest: Slot) -> bool:
-    """Whether a slot, sound or not, certainly holds no write that was completed after `newest`."""
+    """Whether it is certain that a slot, even an unreadable one, holds no write that was completed after `newest`."""
     if slot is not None:
         return slot.sequence == newest.sequence - 1 and slot.owner == newest.owner
     before = _edge_of(newest.sequence - 1) if newest.sequence else 0

@@ -1,21 +1,22 @@
-"""The write-ahead log: appends batches, makes them durable, moves from segment to segment.
+"""The write-ahead log: append batches, make them durable, and roll over from one segment to the next.
 
-One `write`, then one `sync`, in turn: what a batch says about its forerunner (it was durable) rests on
-that. After a failure nothing more may be called. Formats are in records.py and segment.py, reading back
-in recovery.py.
+`write` and `sync` must alternate, because recovery takes a batch as proof that the previous one was durable. After a
+failure, the log must not be used again. The formats are in records.py and segment.py,
+and recovery.py reads the log back.
 
-A roll, in the order that every crash survives:
-1. a prepared file of zeros gets its header, is synced, renamed, and its directory synced;
-2. the old segment gets its seal and is synced;
-3. the next batch goes into the new one.
-So a sealed segment always has a next one, and a missing last segment shows. A crash between 1 and 2
-leaves an untouched segment after an unsealed one: `open` removes it.
+A roll takes three steps, in an order that is safe at every crash:
+1. A preallocated file of zeros gets its header, and is synced and renamed. Then its directory is synced.
+2. The old segment gets its seal and is synced.
+3. The next batch goes into the new segment.
 
-Every segment begins with the hard state, so that those before it may be deleted (`prune`), once a snapshot covers the
-entries that they hold. The oldest goes first, and the last two stay: the last may not have come to its first batch.
+So a sealed segment always has a successor, and a missing last segment is detected. A crash between steps 1 and 2 leaves
+an empty segment after an unsealed one, and `open` removes it.
 
-Term and vote are kept once more, next to the log (state_file.py). That costs a second sync when they change, which is when
-leaders do, and none otherwise.
+Every segment begins with the hard state, so earlier segments can be deleted (`prune`) once a snapshot covers their
+entries. The oldest is deleted first. The last two are always kept, because the last may not have its first batch yet.
+
+A second copy of term and vote is kept next to the log (state_file.py). It costs a second sync only when they change,
+that is, in elections.
 """
 
 import secrets
@@ -54,12 +55,14 @@ from bankd.types import LogIndex, Report, no_report
 _SPARE_NAME: Final = "spare.tmp"
 _SHORT_NAME: Final = "short.tmp"
 
-# Zeros written and synced in one step of filling. A commit at the same time waits for at most one step: fdatasync of the log
-# measured p99 0.7 ms at 128 KiB, 3.6 ms at 1 MiB. A log that is written fast needs faster filling more than low latency.
+# How many zeros one step of preallocation writes and syncs. A concurrent commit waits for at most one step: fdatasync
+# of the log measured p99 0.7 ms at 128 KiB, and 3.6 ms at 1 MiB. Under heavy load the steps grow, because having the
+# next segment ready then matters more than low latency.
 FILL_STEP_BYTES_MIN: Final = 128 << 10
 FILL_STEP_BYTES_MAX: Final = 4 << 20
 _NO_META: Final = "nothing: the directory has no META, so it never held a log (put META back; nothing was changed)"
-# A start reads two segments at least, at 20 us a batch. One of 64 MiB could have four times as many.
+# This limits the time of a start, which reads at least two segments at 20 us per batch. Without the limit, a segment of
+# 64 MiB could hold four times as many batches.
 SEGMENT_BATCHES_MAX: Final = 32_768
 FILL_PER_BYTE_WRITTEN: Final = 4  # so the next segment is ready when this one is a quarter full
 
@@ -70,10 +73,11 @@ def _random_nonce() -> int:
 
 @attrs.frozen
 class WalOptions:
-    """Sizes in bytes, multiples of 512.
+    """The sizes of segments, in bytes. They must be multiples of 512.
 
-    `short_segment_bytes`: of a segment made while a commit waits, because no spare is ready: the first one of
-    all, under a load that outruns the filling, and on a disk that is nearly full. 1 MiB of zeros takes about 1 ms, 64 MiB about 100.
+    A short segment is created while a commit waits, when no spare is ready. That happens for the very first segment,
+    under a load that outruns preallocation, and on a nearly full disk. Writing 1 MiB of zeros takes about 1 ms,
+    and 64 MiB about 100 ms.
     """
 
     segment_bytes: int = 64 << 20
@@ -82,7 +86,7 @@ class WalOptions:
 
 
 def log_write(persist: Persist) -> Write | None:
-    """What a write of Raft's puts into the log; None: nothing, it only waits for those before it."""
+    """Return what a Persist from Raft writes to the log, or None if it only waits for earlier writes."""
     if persist.base is not None:
         return persist.hard_state, (Base(persist.base.index, persist.base.term), *persist.entries)
     if persist.entries or persist.hard_state is not None:
@@ -99,7 +103,10 @@ class _Next(Enum):
 
 
 class Wal:
-    """The log of one node, open for appending. One thread at a time, but see `preallocate_next`."""
+    """The log of one node, open for appending.
+
+    Only one thread may use it at a time, except where a method says otherwise.
+    """
 
     def __init__(
         self, disk: Disk, directory: Path, identity: Identity, options: WalOptions, read: LogRead, state: StateFile
@@ -115,7 +122,7 @@ class Wal:
         self._first_batch = read.header.first_batch  # of the segment being written
         self._next_index = LogIndex(read.recovered.last_index + 1)
         self._hard_state = read.recovered.hard_state
-        self._is_hard_state_new = True  # it may differ from the copy in `_state`
+        self._is_hard_state_new = True  # whether it may differ from the copy in `_state`
         self._state = state
         self._sizes = dict(read.sizes)
         self._name = read.end.path.name
@@ -123,16 +130,16 @@ class Wal:
         self._preallocated = PreallocatedSegment(disk, directory / _SPARE_NAME, options.segment_bytes)
         self._bytes_written = 0
         self._bytes_filled_for = 0
-        self.sequence = read.header.sequence  # of the segment being written; each wants one spare after it
+        self.sequence = read.header.sequence  # of the segment being written; each change calls for a new spare
 
     @classmethod
     def create(cls, disk: Disk, directory: Path, identity: Identity, options: WalOptions) -> None:
-        """Begin an empty log: its first segment is durable on return.
+        """Create an empty log in a data directory that has no META yet. Its first segment is durable on return.
 
-        For a data directory that has no META yet. What an earlier attempt left is replaced.
+        The remains of an earlier attempt are replaced.
 
         Raises:
-          LogDamaged: there is a log with something in it, or one was opened here.
+          LogDamaged: the directory holds a log that is not empty, or that has been opened before.
           DiskFailed, DiskFull.
         """
         if STATE in disk.listdir(directory):
@@ -156,15 +163,16 @@ class Wal:
         report: Report = no_report,
         first_needed: LogIndex = FIRST_INDEX,
     ) -> tuple["Wal", Recovered]:
-        """Read the log, cut off an unfinished last write, and make everything that is answered durable, names included.
+        """Read the log, cut off a torn last write, and make everything that is returned durable, including file names.
 
-        `covered_index`: a durable snapshot covers the entries up to there, so that the log need not hold them. `first_needed`: at most that; earlier
-        entries are not returned. The two segments that always stay may have 100 MB of them.
+        A durable snapshot covers the entries up to `covered_index`, so the log need not hold them. Entries before
+        `first_needed`, which is at most `covered_index`, are not returned: the two segments that are always kept may
+        hold 100 MB of them.
 
         Raises:
-          LogDamaged: damage that no unfinished write explains, or a term or a vote that the log has lost; nothing was
-            changed.
-          DataDirForeign: a segment is another node's, or a newer program's.
+          LogDamaged: there is damage that a torn write cannot explain, or the log has lost a term or a vote.
+            Nothing was changed.
+          DataDirForeign: a segment belongs to another node, or a newer program wrote it.
           DiskFailed, DiskFull.
         """
         read = read_log(disk, directory, identity, covered_index, report, first_needed)
@@ -178,27 +186,28 @@ class Wal:
         return wal, attrs.evolve(read.recovered, starts=state.starts)
 
     def write(self, writes: Sequence[Write]) -> None:
-        """Append `writes` as one batch, in order, without making it durable. At least one record.
+        """Append `writes` as one batch, in order, without making it durable. There must be at least one record.
 
         Entries are contiguous within a write; one whose index is not beyond the log's end replaces
         everything from that index on. A base comes before the entries after it, and replaces the whole log. After a
         crash before `sync` the batch is there as a whole or not at all.
 
         Raises:
-          DiskFailed, DiskFull: what is on the disk is unknown. Never call again.
+          DiskFailed, DiskFull: the state of the disk is unknown, and the log must not be used again.
         """
         if self.write_here(writes, BATCH_BYTES_MAX):
             return
         self._next = _Next.NONE
-        if self._place.sector > 1:  # a batch that no segment can hold grows an empty one
+        if self._place.sector > 1:  # an empty segment is kept, and grows to hold an oversized batch
             self._roll()
             writes = [(self._hard_state, ()), *writes]
         self._write(writes, data_size(writes))
 
     def write_here(self, writes: Sequence[Write], data_bytes_max: int) -> bool:
-        """Do what `write` does, if `writes` take at most so many bytes of header and records, and need no new segment. Otherwise do nothing.
+        """Write like `write`, but only if header and records take at most `data_bytes_max` and fit into the
+        current segment.
 
-        Returns whether it was done. Raises as `write`.
+        Return whether the batch was written. Raises the same errors as `write`.
         """
         assert self._next is _Next.WRITE, f"write while {self._next} was due"
         data_bytes = data_size(writes)
@@ -215,17 +224,19 @@ class Wal:
         self._next = _Next.SYNC
 
     def sync(self) -> None:
-        """Make the last write durable. One fdatasync, two if it brought another term or vote; with nothing written, none.
+        """Make the last write durable.
+
+        This takes one fdatasync, or two if the term or the vote changed, or none if nothing was written.
 
         Raises:
-          DiskFailed: it may or may not be durable. Never call again: the kernel may have dropped it.
+          DiskFailed: the write may or may not be durable. Do not retry, because the kernel may have dropped it.
         """
         if self._next is _Next.WRITE:
             return
         assert self._next is _Next.SYNC, "sync after a failure"
         self._next = _Next.NONE
         self._file.sync()
-        # The copy comes second: ahead of the log, it would be the proof of a loss.
+        # Write the copy second: recovery takes a copy that is ahead of the log as proof that the log lost data.
         if self._is_hard_state_new:
             self._is_hard_state_new = False
             if self._hard_state != self._state.hard_state:
@@ -233,10 +244,12 @@ class Wal:
         self._next = _Next.WRITE
 
     def preallocate_next(self) -> Iterator[None]:
-        """Prepare the segment after this one, some zeros at each step. May be abandoned.
+        """Return an iterator that prepares the next segment, writing some zeros at each step. It may be abandoned.
 
-        Does nothing if the disk has no room for two: the next segment is a short one then, so the log uses what is left little by little.
-        The one thing that another thread may do while this one writes. Wanted after every change of `sequence`.
+        Call this after every change of `sequence`. Another thread may run it while this one writes.
+
+        It does nothing if the disk has no room for two segments. The next segment is then a short one, so the log uses
+        the remaining space gradually.
 
         Raises:
           DiskFailed, DiskFull.
@@ -246,7 +259,8 @@ class Wal:
     def prune(self, covered_index: LogIndex) -> int:
         """Delete the segments that hold nothing after `covered_index`, which a durable snapshot covers.
 
-        Returns how many. Any thread may call it: it looks at names alone, and never at the two segments in use.
+        Return how many were deleted. Any thread may call this, because it uses only file names and never touches the
+        last two segments.
 
         Raises:
           DiskFailed.
@@ -257,7 +271,8 @@ class Wal:
             if first_index_of(following) - 1 > covered_index:
                 break
             self._disk.unlink(self._directory / name)
-            # Each by itself: a disk may keep a later deletion without an earlier one, and that gap would be damage.
+            # Sync after each deletion. Otherwise a crash could keep a later deletion without an earlier one, and
+            # recovery would report the gap as damage.
             self._disk.fsync_dir(self._directory)
             del self._sizes[name]
             deleted += 1
@@ -283,8 +298,10 @@ class Wal:
 
     @property
     def size_bytes(self) -> int:
-        """The room that the log's files take, the spare and the copy of term and vote included. Any thread may ask."""
-        segments = tuple(self._sizes.values())  # in one step, for `prune` may be at work in another thread
+        """The total size of the log's files, including the spare and the copy of term and vote.
+        Any thread may read it.
+        """
+        segments = tuple(self._sizes.values())  # copied in one step, because another thread may be pruning
         return sum(segments) + self._preallocated.size_bytes + STATE_BYTES
 
     def _note(self, writes: Sequence[Write]) -> None:
@@ -340,7 +357,9 @@ def create_log(
     sequence: int = 1,
     hard_state: HardState | None = None,
 ) -> None:
-    """Begin a log without entries, whose first segment has that number: it is durable on return, `hard_state` with it.
+    """Create a log without entries whose first segment has the number `sequence`.
+
+    The segment and `hard_state` are durable on return.
 
     Raises:
       DiskFailed, DiskFull.
@@ -359,16 +378,18 @@ def _preallocate_short(disk: Disk, directory: Path, options: WalOptions) -> Prea
 
 
 def _repair(disk: Disk, read: LogRead) -> None:
-    """Bring the disk to the state that was read, durably; after a crash in here it reads the same."""
+    """Durably bring the disk to the state that was read. After a crash during the repair,
+    the log reads the same again.
+    """
     if read.recovered.torn is not None:
         _cut_off(disk, read.end.path, read.recovered.torn.offset)
     if read.unused is not None:
         disk.unlink(read.unused)
-        # A rename that a crash left half done has both names stand for one file. If this one came back after the next
-        # roll had begun to fill that file with zeros again, a segment without a header would stand here.
+        # A crash during a rename can leave both names pointing to one file. If this name reappeared after the file was
+        # filled with zeros again as the spare, the log would have a segment without a header.
         disk.fsync_dir(read.unused.parent)
-    # The last batch may be in the page cache only, even marked clean by an fsync that failed: written again, it is
-    # dirty, and this sync is about it. Everything before it was synced by the process that wrote it.
+    # The last batch may exist only in the page cache, and a failed fsync may even have marked it clean. Writing it
+    # again makes it dirty, so that this sync covers it. All earlier batches were synced by their writer.
     if read.last_batch is not None:
         with closing(disk.open(read.last_batch.path)) as file:
             file.pwrite(read.last_batch.data, read.last_batch.offset)
@@ -376,12 +397,14 @@ def _repair(disk: Disk, read: LogRead) -> None:
 
 
 def _cut_off(disk: Disk, path: Path, start: int) -> None:
-    """Put zeros over an unfinished write, durably, and over the rest of the file: its sectors may be anywhere there.
+    """Durably overwrite a torn write with zeros, up to the end of the file, because its sectors may be anywhere there.
 
-    Its first sector stays a torn one until the others are durable. If all were written in one step and that sync failed,
-    the next process would read zeros that never reach the disk, take them for a clean end, and write its batches
-    in front of sectors that a power loss brings back. Its back edge goes first of it: a write of zeros that came to a part
-    of the sector, of which the disk kept a part, would leave both edges around a header that is gone: corruption.
+    The first sector stays recognisably torn until the zeros behind it are durable. If everything were cleared in one
+    step and that sync failed, the next process would read zeros that never reach the disk. It would take them for a
+    clean end, and write its batches in front of sectors that a power loss brings back.
+
+    Within the first sector, the back edge is cleared first. Otherwise a partly written sector of zeros could keep both
+    edges around a destroyed header, which would look like corruption.
     """
     with closing(disk.open(path)) as file:
         after = start + SECTOR_BYTES
