@@ -1,1 +1,1 @@
-"""Read a command line by the table of commands, and describe it in the help."""
+"""Parse a command line according to the table of commands, and generate the help from the same table."""

@@ -1,4 +1,6 @@
-"""The classes that describe a command line: commands, arguments, flags. `command_table` lists all commands with them."""
+"""The classes that describe a command line: commands, arguments, flags. `command_table` lists all commands
+with them.
+"""
 
 from collections.abc import Callable
 
@@ -9,15 +11,15 @@ Parse = Callable[[str], object]  # raises ValueError with a sentence
 
 @attrs.frozen
 class Argument:
-    """A word that a command takes. `name` is the parameter of its function."""
+    """A positional argument. `name` is the parameter of the command's function that receives it."""
 
     name: str
     metavar: str
     summary: str
     parse: Parse = str
     required: bool = True
-    may_be_empty: bool = False  # which counts as left out
-    offers: tuple[str, ...] = ()  # what completion offers
+    may_be_empty: bool = False  # an empty value then counts as left out
+    offers: tuple[str, ...] = ()  # the values that shell completion suggests
     takes_file: bool = False
 
     @property
@@ -27,18 +29,20 @@ class Argument:
 
 @attrs.frozen
 class Flag:
-    """A flag, given as `--word VALUE`; without a metavar it is a switch. `default` is a text, parsed as if typed."""
+    """A flag, given as `--word VALUE`. Without a metavar it is a switch. `default` is parsed as if it had
+    been typed.
+    """
 
     word: str
     summary: str
     metavar: str = ""
     parse: Parse = str
     default: str | None = None
-    offers: tuple[str, ...] = ()  # what completion offers
+    offers: tuple[str, ...] = ()  # the values that shell completion suggests
     short: str = ""
     env: str = ""
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
-    needs: "Flag | None" = None  # a switch. Without it this flag is refused, and its variable is not read
+    needs: "Flag | None" = None  # a switch without which this flag is refused, and its variable is ignored
 
     @property
     def name(self) -> str:
@@ -56,7 +60,7 @@ class Flag:
 
 @attrs.frozen
 class Command:
-    """`path` is what is typed, `run` the function that does it ("module:function", imported when it runs)."""
+    """One command. `path` is the words that name it. `run` is its function, as "module:function", imported on use."""
 
     path: tuple[str, ...]
     summary: str
@@ -65,7 +69,7 @@ class Command:
     arguments: tuple[Argument, ...] = ()
     flags: tuple[Flag, ...] = ()
     about: str = ""
-    timeout_s: float | None = 5.0  # of the whole command, when --timeout is not given; None: no end
+    timeout_s: float | None = 5.0  # for the whole command, unless --timeout is given; None means no limit
     ignores: tuple[str, ...] = ()  # the global flags that cannot affect it; giving one causes a warning
 
     @property
@@ -97,7 +101,7 @@ class Grammar:
         return next(group for group in self.groups if not group.path)
 
     def members(self, group: Group) -> dict[str, Command | Group]:
-        """What may be typed next, by word."""
+        """Return the commands and groups directly below `group`, by their last word."""
         depth = len(group.path)
         everything: list[Command | Group] = [*self.commands, *self.groups]
         below = (found for found in everything if len(found.path) == depth + 1 and found.path[:depth] == group.path)

@@ -109,7 +109,7 @@ def sentence(summary: str) -> str:
 
 
 def reference_page(grammar: Grammar) -> str:
-    """docs/bankctl.md, as `make docs` writes it."""
+    """Return the text of docs/bankctl.md, which `make docs` writes."""
     contents = table(("command", "what it does"), (contents_row(command) for command in grammar.commands))
     flags = table(FLAG_COLUMNS, map(flag_row, grammar.global_flags))
     head = f"{PAGE_HEAD}\n## Flags of every command\n\n{flags}\n## Commands\n\n{contents}"

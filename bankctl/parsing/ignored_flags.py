@@ -1,7 +1,8 @@
-"""Find the flags of a command line that have no effect. Pure.
+"""Find the flags of a command line that have no effect.
 
 Scripts pass the same flags to many commands, so such a flag causes a warning and no error. Environment variables cause
-none: they are set for all commands. What depends on a file or on the cluster is found by the command itself.
+none: they are set for all commands. If it depends on a file or on the cluster whether a flag has an effect,
+the command itself warns.
 """
 
 from collections.abc import Iterator

@@ -1,14 +1,16 @@
 """Parse the command line: find the command, its arguments and its flags.
 
-As with GNU programs, flags may stand anywhere: `--word VALUE`, `--word=VALUE`, or short ones together (-qv, -ojson). `--` ends the flags,
-and a negative number is an argument. Flags cannot be abbreviated, so a new flag never changes an old script. A value comes from the flag, else
-from the environment, else from the default. A mistake raises `CommandFailed` with exit code 2.
+As with GNU programs, flags may stand anywhere: `--word VALUE`, `--word=VALUE`, or short ones together (-qv, -ojson).
+`--` ends the flags, and a negative number is an argument. Flags cannot be abbreviated, so a new flag never changes an
+old script. A value comes from the flag, else from the environment, else from the default. A mistake raises
+`CommandFailed` with exit code 2.
 
-An empty value is refused, because it is mostly a shell variable that is not set: a transfer with an empty id would get a new id
-with every try. The table names the exceptions. An empty environment variable counts as not set, and a note says so.
+An empty value is refused, because it usually comes from an unset shell variable, and a transfer with an empty id would
+get a new id on every retry. The table names the exceptions. An empty environment variable counts as not set,
+and a note says so.
 
-argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags anywhere with optional arguments and `--`, and
-cyclopts adds 35 ms to the start of each command, which should take 100.
+argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags anywhere with optional arguments and
+`--`, and cyclopts adds 35 ms to the start of each command, which should take 100 ms in all.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -23,7 +25,7 @@ from bankd.commandline.output import suggestion
 
 HELP: Final = "help"  # before a command, or alone
 VERSION: Final = "version"  # the command that --version stands for
-TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # has no flag: others can read a command line
+TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # there is no flag for it, because other users can read a command line
 
 Typed = dict[str, list[str]]
 
@@ -32,20 +34,20 @@ Typed = dict[str, list[str]]
 class Options:
     """The values of the flags that every command has."""
 
-    context: str  # "": the one in use
+    context: str  # empty for the context in use
     endpoints: tuple[str, ...]
-    cluster: str  # "": any
-    ca: str  # "": plain text
+    cluster: str  # empty to accept any cluster
+    ca: str  # empty for plain text
     certificate: str
     key: str
     token_file: str
-    timeout: float | None  # seconds, for the whole command; None: no end
+    timeout: float | None  # seconds, for the whole command; None means no limit
     output: str
     color: str
     quiet: bool
     verbose: bool
-    token: str = attrs.field(repr=False)  # of TOKEN_VARIABLE; "" if --token-file is given
-    given: frozenset[str]  # the names of those that a flag or the environment gives
+    token: str = attrs.field(repr=False)  # from TOKEN_VARIABLE; empty if --token-file is given
+    given: frozenset[str]  # the names of the options that a flag or the environment sets
 
 
 @attrs.frozen
@@ -53,10 +55,9 @@ class Invocation:
     command: Command
     options: Options
     values: Mapping[str, object]  # the keyword arguments of the command's function
-    empty: tuple[str, ...] = ()  # environment variables that are set, but to nothing
-    typed: Mapping[str, Sequence[str]] = attrs.field(
-        factory=dict
-    )  # the texts of the flags on the command line, by name
+    empty: tuple[str, ...] = ()  # environment variables that are set but empty
+    # The values of the flags as they were typed, by name.
+    typed: Mapping[str, Sequence[str]] = attrs.field(factory=dict)
 
 
 @attrs.frozen
@@ -65,11 +66,11 @@ class HelpRequest:
 
 
 class UnknownFlag(Exception):
-    """No command has it. The text is the flag as it was typed."""
+    """No command has this flag. The exception's text is the flag as it was typed."""
 
 
 def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> Invocation | HelpRequest:
-    """Raises CommandFailed (usage): it cannot be understood."""
+    """Parse a command line. Raises CommandFailed with a usage error if it is invalid."""
     typed, words = split_flags(grammar, argv)
     given = {name: texts[-1] for name, texts in typed.items()}
     found, arguments, asks_help = find_command(grammar, [VERSION] if "version" in given else words)
@@ -96,7 +97,7 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
 
 
 def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
-    """Whether an error shall be JSON, decided without understanding the rest: the rest may be what is wrong."""
+    """Whether errors should be printed as JSON. This looks only at the output flag, because the rest may be invalid."""
     asked = environ.get("BANKCTL_OUTPUT", "")
     for word, after in pairwise([*argv, ""]):
         if word in ("-o", "--output"):
@@ -107,7 +108,7 @@ def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
 
 
 def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]]:
-    """The texts given for each flag, by its name (a switch has ""), and the words that belong to none."""
+    """Separate flags from other words. Return the values of each flag by its name ("" for a switch), and the words."""
     known = {word: flag for flag in grammar.every_flag() for word in flag.words}
     given: Typed = {}
     words: list[str] = []
@@ -132,7 +133,7 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]
 
 
 def read_short_flags(known: Mapping[str, Flag], bunch: str, rest: Iterator[str], given: Typed) -> None:
-    """Short flags in one word; the first that takes a value takes what is left of it."""
+    """Read short flags that are combined in one word. The first one that takes a value takes the rest of the word."""
     for position in range(1, len(bunch)):
         flag = lookup(known, f"-{bunch[position]}", typed=bunch)
         if flag.metavar:
@@ -142,7 +143,7 @@ def read_short_flags(known: Mapping[str, Flag], bunch: str, rest: Iterator[str],
 
 
 def read_flag(known: Mapping[str, Flag], word: str, text: str | None, rest: Iterator[str], given: Typed) -> None:
-    """Note a flag with its value: the one attached to it, or else the next word."""
+    """Record a flag and its value, which is either attached to it or the next word."""
     flag = lookup(known, word, typed=word)
     if flag.metavar and text is None:
         text = next(rest, None)
@@ -160,8 +161,10 @@ def lookup(known: Mapping[str, Flag], word: str, *, typed: str) -> Flag:
 
 
 def find_command(grammar: Grammar, words: Sequence[str]) -> tuple[Command | Group, list[str], bool]:
-    """The command that the first words name (or the group, where they end too early), the other words, and whether
-    `help` stands among the first."""
+    """Return the command that the first words name, the remaining words, and whether `help` came before the command.
+
+    If the words end before they name a command, a group is returned instead.
+    """
     found: Command | Group = grammar.root
     rest = list(words)
     asks_help = False
@@ -194,7 +197,10 @@ def refuse_unknown_flags(grammar: Grammar, command: Command, given: Mapping[str,
 def without_unused_variables(
     command: Command, given: Mapping[str, str], environ: Mapping[str, str]
 ) -> Mapping[str, str]:
-    """Return `environ` without the variables of flags whose switch is missing. Raises CommandFailed (usage): such a flag was given."""
+    """Return `environ` without the variables of flags that need a switch that was not given.
+
+    Raises CommandFailed with a usage error if such a flag is on the command line.
+    """
     for flag in command.flags:
         if flag.needs is not None and flag.needs.name not in given:
             if flag.name in given:

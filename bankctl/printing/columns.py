@@ -1,8 +1,8 @@
 """The columns of a result, and how each output format shows their values.
 
-A command returns rows of plain values, and the kind of a column formats them. JSON has 64-bit numbers as strings, times in RFC 3339
-UTC and amounts in minor units. Text, tables and CSV have decimal amounts. Scripts rely on the JSON keys and on the order of CSV columns: add
-new ones at the end.
+A command returns rows of plain values, and the kind of a column formats them. JSON has 64-bit numbers as strings, times
+in RFC 3339 UTC and amounts in minor units. Text, tables and CSV have decimal amounts. Scripts rely on the JSON keys and
+on the order of CSV columns: add new ones at the end.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -18,14 +18,17 @@ from bankd.types import AGE_UNKNOWN_MS
 from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
-Value = str | int | float | bool | Labels | None  # None: not known, or it does not apply
+Value = str | int | float | bool | Labels | None  # None means unknown or not applicable
 Row = Mapping[str, Value]  # by column key
 JsonValue = str | int | float | bool | dict[str, str]
 
 
 @attrs.frozen
 class Kind:
-    """`json` and `cell` are never called with None. `csv` is the cell where nothing else is said."""
+    """How each output format shows one kind of value.
+
+    The functions are never called with None. If there is no `csv` function, `cell` is used for CSV too.
+    """
 
     json: Callable[[Any], JsonValue]
     cell: Callable[[Any], str]
@@ -36,7 +39,11 @@ class Kind:
 
 @attrs.frozen
 class Column:
-    """`in_table` is off for what only programs need. What is `aside` stands below its row where a terminal is too narrow for the table."""
+    """One column of a result.
+
+    `in_table` is false for columns that only programs need. A column that is `aside` moves below its row if the
+    terminal is too narrow for the table.
+    """
 
     key: str
     kind: Kind
@@ -54,7 +61,9 @@ def to_the_millisecond(time_ns: int) -> str:
 
 
 def how_old(age_ms: int) -> str:
-    """A node knows only when its state was last confirmed. It may well be the newest one still."""
+    """Describe an age as an upper bound. A node knows only when its state was last confirmed;
+    it may still be current.
+    """
     if age_ms == AGE_UNKNOWN_MS:
         return "of unknown age"
     return f"at most {age_ms} ms old" if age_ms else "0 ms old"
@@ -65,7 +74,9 @@ def milliseconds(microseconds: float) -> str:
 
 
 def ago(milliseconds: float) -> str:
-    """In seconds, and from two minutes on in minutes: a node that is dead is remembered for an hour."""
+    """Format a duration in seconds, or in minutes from two minutes on, because a dead node is remembered for
+    an hour.
+    """
     return f"{milliseconds / 1000:.1f} s" if milliseconds < 120_000 else f"{milliseconds // 60_000:.0f} min"
 
 
@@ -78,10 +89,11 @@ def unchanged(value: Any) -> Any:
 
 
 TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)
-# Not for the commands of 0.1.0: scripts that read their CSV would find another id where it is a number such as 007.
+# The commands of 0.1.0 must not use this kind: scripts that read their CSV would see a different id where it looks like
+# a number, such as 007.
 EXACT_TEXT: Final = Kind(json=str, cell=str, csv=exactly_for_spreadsheet)
-WORD: Final = Kind(json=str, cell=str)  # one of ours, which no spreadsheet changes
-INT: Final = Kind(json=str, cell=str, right=True)  # 64 bits: more than every JSON parser keeps exactly
+WORD: Final = Kind(json=str, cell=str)  # a fixed word of ours, which no spreadsheet changes
+INT: Final = Kind(json=str, cell=str, right=True)  # a string in JSON, because many parsers round 64-bit numbers
 MONEY: Final = Kind(json=str, cell=format_money, right=True)
 BYTES: Final = Kind(json=str, cell=byte_size, csv=str, right=True)
 TIME: Final = Kind(json=rfc3339, cell=to_the_millisecond, csv=rfc3339)
@@ -105,17 +117,17 @@ def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) ->
 
 
 def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:
-    """The JSON object of a row; what is not known is left out."""
+    """Return the JSON object of a row. Unknown values are left out."""
     return {column.key: column.kind.json(value) for column in columns if (value := row.get(column.key)) is not None}
 
 
 def to_cells(columns: Sequence[Column], row: Row) -> list[str]:
-    """What people read; what is not known is a dash."""
+    """Return the cells of a row for text and tables. An unknown value is shown as a dash."""
     return [column.kind.cell(v) if (v := row.get(column.key)) is not None else "-" for column in columns]
 
 
 def to_csv(columns: Sequence[Column], row: Row) -> list[str]:
-    """The fields of a CSV record; what is not known is empty."""
+    """Return the fields of a CSV record. An unknown value is an empty field."""
     return [
         (column.kind.csv or column.kind.cell)(v) if (v := row.get(column.key)) is not None else "" for column in columns
     ]

@@ -1,4 +1,4 @@
-"""Read single keys from a terminal as they are typed, without showing them."""
+"""Read single keys from a terminal as they are typed, without echoing them."""
 
 import os
 import sys
@@ -17,7 +17,7 @@ class Keyboard:
     """A keyboard on which no key is ever typed, for a stdin that is no terminal."""
 
     def begin(self) -> None:
-        """Take keys one by one from now on."""
+        """Switch the terminal to reading single keys."""
 
     def end(self) -> None:
         """Leave the terminal as it was before `begin`. This raises nothing, since the terminal may be gone."""

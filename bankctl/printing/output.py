@@ -1,11 +1,12 @@
 """Print what a command found, in the form that was asked for.
 
-Results go to stdout, everything else to stderr. A command hands over a `Record` (one thing) or a
-`Listing` (many); text, table, json, jsonl and csv follow from their columns. Rows are printed as
-they come: a listing of millions is never held, except where one JSON document or a table's widths
-need a block of it.
+Results go to stdout, everything else to stderr. A command hands over a `Record` (one thing) or a `Listing` (many);
+text, table, json, jsonl and csv follow from their columns. Rows are printed as they arrive, so a listing of millions is
+not kept in memory. There are two exceptions: a JSON document is built as a whole, and a table reads a block of rows to
+find its column widths.
 
-A failure of stdout raises OSError. A message that stderr does not take is dropped: it must not stop a payment.
+A failed write to stdout raises OSError. A message that cannot be written to stderr is dropped,
+because that must not stop a payment.
 """
 
 import os
@@ -30,9 +31,8 @@ COLUMNS_MIN: Final = 80
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")
-HIDDEN: Final = frozenset(
-    {"Cc", "Cf", "Zl", "Zp"}
-)  # categories of Unicode: control, format, line and paragraph separator
+# The Unicode categories of control characters, format characters, and line and paragraph separators.
+HIDDEN: Final = frozenset({"Cc", "Cf", "Zl", "Zp"})
 
 
 class Format(Enum):
@@ -45,7 +45,7 @@ class Format(Enum):
 
 @attrs.frozen
 class Host:
-    """What a command touches of its process: so that a test can be the process."""
+    """The parts of the process that a command uses. Tests replace them with their own."""
 
     stdin: BinaryIO
     stdout: TextIO
@@ -55,7 +55,7 @@ class Host:
 
 @attrs.frozen
 class Record:
-    """One thing. `text` is the line, or lines, for people."""
+    """A result that is a single row. `text` is its form for people, and may have several lines."""
 
     columns: Sequence[Column]
     row: Row
@@ -64,8 +64,11 @@ class Record:
 
 @attrs.frozen
 class Listing:
-    """Many things. `name` is their key in JSON. `line` makes one row's text; without it the rows are a
-    table on a terminal and tab-separated cells elsewhere. `head` says what is true of the whole."""
+    """A result with many rows.
+
+    `name` is their key in JSON. `line` formats one row as text; without it, the rows are a table on a terminal and
+    tab-separated cells elsewhere. `head` describes the listing as a whole.
+    """
 
     name: str
     columns: Sequence[Column]
@@ -81,7 +84,7 @@ class Printer:
     color: str = "auto"  # auto, always, never
     quiet: bool = False
     verbose: bool = False
-    _warnings: list[str] = attrs.field(factory=list)  # for programs, which get them at the end
+    _warnings: list[str] = attrs.field(factory=list)  # kept until the end when the output is JSON
 
     def record(self, record: Record) -> None:
         match self.format:
@@ -110,7 +113,7 @@ class Printer:
                 self._csv(listing.columns, listing.rows)
 
     def raw(self, text: str) -> None:
-        """A text that is the result itself, whatever the format: help, a completion script."""
+        """Print a text unchanged in every format, such as help or a completion script."""
         self.host.stdout.write(text)
         self.flush()
 
@@ -118,14 +121,14 @@ class Printer:
         self.host.stdout.flush()
 
     def finish(self) -> None:
-        """End the output of a command that has no error."""
+        """End the output of a command that succeeded."""
         self.flush()
         if self._warnings:
             self._say(dump({"warning": "; ".join(self._warnings)}, self.host.stderr))
 
     @property
     def columns(self) -> int:
-        """How wide the terminal is; COLUMNS says otherwise. Off a terminal it is as wide as the narrowest."""
+        """The width of the terminal, which the variable COLUMNS overrides. Without a terminal it is COLUMNS_MIN."""
         if not self.host.stdout.isatty():
             return COLUMNS_MIN
         told = self.host.environ.get("COLUMNS", "")
@@ -146,11 +149,11 @@ class Printer:
 
     @property
     def takes_notes(self) -> bool:
-        """-q silences them, and programs have them in the rows."""
+        """Whether notes are printed. -q silences them, and JSON has the same information in its rows."""
         return not self.quiet and not self.for_programs
 
     def note(self, text: str) -> None:
-        """A note for people, not a part of the result."""
+        """Print a note for people to stderr. It is not part of the result."""
         if self.takes_notes:
             self._say(one_line(text))
 
@@ -165,16 +168,16 @@ class Printer:
             self._say(f"warning: {one_line(text)}")
 
     def progress(self, total: int = 0, *, in_bytes: bool = False) -> Progress:
-        """A progress bar, which -q silences."""
+        """Return a progress bar, which -q silences."""
         return Progress(self.host.stderr, total, in_bytes=in_bytes, quiet=self.quiet)
 
     def detail(self, text: str) -> None:
-        """Printed only with -v."""
+        """Print a line to stderr, but only with -v."""
         if self.verbose:
             self._say(one_line(text))
 
     def complain(self, text: str) -> None:
-        """A part of an error that has its line to itself; in JSON it is in the error's metadata."""
+        """Print one part of an error on its own line. JSON output skips this, because the error's metadata has it."""
         if not self.for_programs:
             self._say(one_line(text))
 
@@ -195,7 +198,9 @@ class Printer:
         return styled(word, f"{BOLD};{style}", self.colored(self.host.stdout))
 
     def colored(self, stream: TextIO) -> bool:
-        """--color, then NO_COLOR, then FORCE_COLOR, then whether the stream is a terminal."""
+        """Whether to use colors. The first of these decides: --color, NO_COLOR, FORCE_COLOR,
+        and whether it is a terminal.
+        """
         environ = self.host.environ
         if self.color != "auto":
             return self.color == "always"
@@ -218,7 +223,7 @@ class Printer:
         import csv
 
         if isinstance(self.host.stdout, TextIOWrapper):
-            self.host.stdout.reconfigure(encoding="utf-8")  # CSV can't escape: an id would become another one
+            self.host.stdout.reconfigure(encoding="utf-8")  # CSV has no escapes, so other encodings would alter ids
         writer = csv.writer(self.host.stdout, lineterminator="\n")
         writer.writerow(column.key for column in columns)
         writer.writerows(to_csv(columns, row) for row in rows)
@@ -245,8 +250,12 @@ class Printer:
 
 
 def dump(value: object, stream: TextIO) -> str:
-    """JSON is UTF-8; where the locale has another encoding, all that is not ASCII is escaped. So is always what a terminal hides or obeys."""
-    import json  # 5 ms that a text line can do without; csv alike
+    """Encode a value as JSON for `stream`.
+
+    If the stream is not UTF-8, all non-ASCII characters are escaped. Characters that a terminal hides or interprets are
+    always escaped.
+    """
+    import json  # imported late, like csv, to save text output 5 ms
 
     is_utf8 = lookup(stream.encoding or "utf-8").name == "utf-8"
     text = json.dumps(value, ensure_ascii=not is_utf8, separators=(",", ":"))
@@ -261,14 +270,17 @@ def styled(text: str, style: str, color: bool) -> str:
 
 
 def one_line(text: str) -> str:
-    """The text with line breaks and other control characters made harmless: it may come from elsewhere."""
+    """Replace line breaks and other control characters with spaces, because the text may come from an
+    untrusted source.
+    """
     return "".join(character if character.isprintable() else " " for character in text)
 
 
 def visible(text: str) -> str:
-    """The text with escapes for the characters that a terminal hides or obeys.
+    """Escape the characters that a terminal hides or interprets.
 
-    An id may hold some: after U+202E a terminal shows the rest of the line backwards, amounts included.
+    An id may contain them. After U+202E, for example, a terminal shows the rest of the line backwards,
+    including amounts.
     """
     if text.isprintable():
         return text
@@ -276,7 +288,7 @@ def visible(text: str) -> str:
 
 
 def visible_lines(text: str) -> str:
-    """The same for a text that a command has put together, which may have several lines and our colors."""
+    """Escape like `visible`, but keep the line breaks and colors that a command has put into its text."""
     if text.isprintable():
         return text
     return "".join(part if OWN_CONTROLS.fullmatch(part) else visible(part) for part in OWN_CONTROLS.split(text))

@@ -1,7 +1,8 @@
-"""A picture on a terminal that is drawn again in place, until the user types q.
+"""Redraw a full-screen picture on a terminal until the user types q.
 
-It has the terminal's second screen, as less and vim do: what stood on the first one is there again afterwards. Each drawing is one write over
-the one before it, so nothing flickers. Keys are not shown, and Ctrl-Z is read as a key, so that the terminal is restored before the process stops.
+Like less and vim, this uses the terminal's alternate screen, so the earlier content returns afterwards. Each drawing
+overwrites the previous one in a single write, so nothing flickers. Keys are not echoed. Ctrl-Z is read as a key, so
+that the terminal can be restored before the process is suspended.
 """
 
 import os
@@ -15,19 +16,19 @@ from bankctl.printing.keyboard import keyboard_of
 from bankctl.printing.output import Host
 from bankd.commandline.terminal import COLUMNS
 
-ENTER: Final = "\x1b[?1049h\x1b[?25l"  # the second screen, without a cursor
+ENTER: Final = "\x1b[?1049h\x1b[?25l"  # switch to the alternate screen, and hide the cursor
 LEAVE: Final = "\x1b[?25h\x1b[?1049l"
 HOME, END_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
-QUIT: Final = (b"q", b"Q", b"")  # empty: the terminal is gone
+QUIT: Final = (b"q", b"Q", b"")  # an empty key means that the terminal is gone
 CTRL_Z: Final = b"\x1a"
 ROWS: Final = 24  # of a terminal whose size is not known
 RESIZE_S: Final = 0.1  # how soon a new size of the window is noticed
 
-Picture = Callable[[int, int], Sequence[str]]  # the lines for a window of so many columns and rows
+Picture = Callable[[int, int], Sequence[str]]  # takes the window's columns and rows, and returns its lines
 
 
 class Screen:
-    """Use it in a `with` statement, which restores the terminal."""
+    """The alternate screen of a terminal. Use it in a `with` statement, which restores the terminal at the end."""
 
     def __init__(self, host: Host) -> None:
         self._stdout = host.stdout
@@ -44,9 +45,9 @@ class Screen:
         self._keyboard.end()
 
     def show(self, picture: Picture, until_s: float) -> bool:
-        """Draw the picture, and again when the window changes its size, until that time of the monotonic clock.
+        """Show the picture until the monotonic clock reaches `until_s`, redrawing it when the window is resized.
 
-        Returns False as soon as the user wants to end.
+        Return True at that time, or False as soon as the user quits.
         """
         drawn_size = None
         while True:
@@ -64,7 +65,7 @@ class Screen:
                 drawn_size = None
 
     def size(self) -> tuple[int, int]:
-        """Columns and rows of the window."""
+        """Return the columns and rows of the window."""
         try:
             columns, rows = os.get_terminal_size(self._stdout.fileno())
         except OSError:
@@ -76,7 +77,9 @@ class Screen:
         self._write(f"{HOME}{drawn}{REST_OF_SCREEN}")
 
     def _stop_process(self) -> None:
-        """What the terminal does for Ctrl-Z otherwise. Returns when the process continues."""
+        """Suspend the process group, as the terminal normally does for Ctrl-Z. This returns when the process
+        is resumed.
+        """
         self.__exit__(None, None, None)
         os.kill(0, signal.SIGTSTP)
         self.__enter__()

@@ -1,4 +1,4 @@
-"""Keep texts in CSV as they are when a spreadsheet opens the file, and read them back. Pure.
+"""Protect texts in CSV from being changed by a spreadsheet that opens the file, and read them back.
 
 A spreadsheet runs a cell that begins like a formula, and converts one that looks like a number or a date. An apostrophe
 in front prevents both. A text that has such an apostrophe already gets another one, so reading is the exact inverse.
@@ -42,12 +42,12 @@ def for_spreadsheet(text: str) -> str:
 
 
 def exactly_for_spreadsheet(text: str) -> str:
-    """Do the same, also for a text that a spreadsheet would change into a number or a date."""
+    """Protect a text like `for_spreadsheet`, and also if a spreadsheet would convert it to a number or a date."""
     return f"'{text}" if _is_converted(text) else for_spreadsheet(text)
 
 
 def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
-    """Return the text without the apostrophes of the two functions above.
+    """Return the text without the apostrophes that the two functions above add.
 
     With `formerly` the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. The ids of
     batch rows come from that reading, so it must never change.
@@ -60,7 +60,7 @@ def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
 
 
 def has_at_sign(text: str) -> bool:
-    """Return whether the text has the only sign for which the former reading differs."""
+    """Return whether the text contains an at sign, the only character that `formerly` treats differently."""
     return "@" in text or "\N{FULLWIDTH COMMERCIAL AT}" in text
 
 

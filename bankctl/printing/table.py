@@ -17,10 +17,13 @@ Shown = tuple[Row, list[str]]  # a row and its cells
 
 @attrs.frozen
 class Arrangement:
-    """The columns that stay in the table. The others stand below each row, as does a cell that was shortened."""
+    """The layout of a table: which columns it shows, and how wide they are.
+
+    The other columns are printed below each row, and so is the full text of a cell that was shortened.
+    """
 
     columns: Sequence[Column]
-    widths: Mapping[int, int]  # of the columns that stay, by their places
+    widths: Mapping[int, int]  # of the columns that are shown, by their index
     is_brief: bool = False  # cells are shortened where their kind has a brief form
 
     @property
@@ -39,7 +42,7 @@ class Arrangement:
         return aligned([self.columns[place] for place in self.widths], shown, [*self.widths.values()])
 
     def below(self, row: Row, cells: Sequence[str]) -> list[str]:
-        """Return the named cells that the line of a row lacks."""
+        """Return "heading: value" for each cell that is missing or shortened in the line of a row."""
         return [
             f"{column.heading.lower()}: {_quoted(cell) if column.kind.brief is None else cell}"
             for place, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
@@ -52,7 +55,7 @@ class Arrangement:
 
 
 def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -> Iterator[tuple[str, bool]]:
-    """Yield the lines of a table, none wider than `room`, each with whether it has the headings.
+    """Yield the lines of a table, none wider than `room`, each with a flag that marks a line of headings.
 
     If a later block no longer fits, the table is arranged again, under new headings.
     """
@@ -107,7 +110,7 @@ def filled(parts: Iterable[str], room: float) -> Iterator[str]:
 
 
 def width(text: str) -> int:
-    """Columns of a terminal that the text takes."""
+    """Return how many terminal columns the text takes."""
     if text.isascii():
         return len(text)
     return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
@@ -123,7 +126,7 @@ def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> s
 
 
 def _quoted(cell: str) -> str:
-    """Otherwise a memo could pass for a memo and a reference."""
+    """Quote a cell that has spaces or quotes. Otherwise a memo could imitate a memo followed by a reference."""
     return '"' + cell.replace('"', '""') + '"' if '"' in cell or cell.split() != [cell] else cell
 
 

@@ -1,17 +1,17 @@
-"""M3, R1, K11: what a node answers to the calls that it received (`waiting_calls`), once each.
+"""M3, R1, K11: a node answers each call that it received (`waiting_calls`) once, and correctly.
 
-The judge finds out from the bytes of an entry which calls the leader put into it: after the head are the requests of waiting
-calls, in the order of their arrival. Then
+The judge finds out from the bytes of an entry which calls the leader put into it: the head is followed by the requests
+of waiting calls, in the order of their arrival. It then checks these rules:
+- The outcome of a write must be the one that the judges' own bank computed for this place in the log.
+- A logged write may be answered with its outcome or as unknown, but not as failed.
+- The answer to a read must equal the bank's at the index that it names. That index must be as fresh as the caller
+  asked: no older than what any client knew when the call arrived (linearizable), than the requested index,
+  or than the age in the answer.
+- If an answer names the leader of a term, that node must have been elected in it (S2).
 
-- the outcome of a write must be the one that the judges' bank has for this place in the log;
-- a logged write may be answered with its outcome or as unknown, but not as failed;
-- the answer to a read must be the bank's at the index that it names. That index must be as fresh as the caller wants: no older
-  than what any client knew when the call arrived (linearizable), than the requested index, or than the age in the answer;
-- a node that leads a term, according to an answer, must have been elected in it (S2).
+B1: an entry does not exceed the size limit, unless it holds a single call.
 
-B1: an entry is not larger than allowed, unless it has a single call.
-
-The history checkers judge what clients received, at the end of the run (`bankd/simulator/history`).
+What the clients received is judged by the history checkers at the end of the run (`bankd/simulator/history`).
 """
 
 from collections.abc import Sequence
@@ -58,7 +58,7 @@ class Answers:
         self._states = states
         self._entry_bytes_max = plan.limits.entry_bytes_max
         self._drift_ppm = {node: abs(traits.drift_ppm) for node, traits in zip(plan.nodes, plan.traits, strict=False)}
-        self.known_index = LogIndex(0)  # the highest that any client knows
+        self.known_index = LogIndex(0)  # the highest index that any client knows
 
     def client_answered(self, result: Result | None) -> None:
         if isinstance(result, TransfersDone | AccountCreated | ReadDone):
@@ -157,7 +157,10 @@ class Answers:
                 return self._check_age(node.name, result)
 
     def _check_age(self, node: NodeId, result: ReadDone) -> Wrong:
-        """Entries that were committed before the given age must be in the state. The first one that is not decides."""
+        """Check that the state includes all entries that were committed longer ago than the age that the answer claims.
+
+        It is enough to look at the first entry that the state lacks.
+        """
         seen_ns = self._commits.seen_ns
         if result.age_ms == AGE_UNKNOWN_MS or result.index >= len(seen_ns):
             return None
@@ -170,7 +173,7 @@ class Answers:
         return "R1", f"claims {age}, committed over {missed_ns / NS_PER_MS:.3f} ms ago"
 
     def _check_change(self, node: NodeRecord, report: MembershipReport) -> Wrong:
-        """A change that is done is committed, and the joint configuration has ended."""
+        """Check that a change that is reported as done is committed, and has left the joint configuration."""
         members = self._cluster.chain.configuration_at(report.index).members
         named = frozenset(report.voters), frozenset(report.learners), frozenset[NodeId]()
         is_true = named == (members.voters, members.learners, members.voters_outgoing)

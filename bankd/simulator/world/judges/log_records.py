@@ -1,7 +1,8 @@
 """The logs as the judges record them: the chain of committed entries, and the log of each node.
 
-Configurations follow from the entries. On each node the newest one in its log counts, committed or not. The cluster version never
-decreases along the log (S5): a configuration without it, as old programs write them, keeps the one before it.
+Configurations are read from the entries. Each node uses the newest one in its log, committed or not. The cluster
+version never decreases along the log (S5): old programs write configurations without a version,
+and these inherit the previous one.
 """
 
 from bisect import bisect_right
@@ -32,7 +33,7 @@ def configuration_in(body: bytes) -> Configuration:
 
 
 def _configurations_in(entries: Iterable[Entry], before: LoggedConfiguration) -> list[LoggedConfiguration]:
-    """The configurations in these entries, which follow the one `before`."""
+    """Return the configurations in these entries. `before` is the configuration that precedes them."""
     found, version = [], before.members.version
     for entry in entries:
         if entry.type is EntryType.CONFIG:
@@ -45,7 +46,7 @@ def _configurations_in(entries: Iterable[Entry], before: LoggedConfiguration) ->
 
 
 def is_quorum(configuration: Configuration, nodes: Collection[NodeId]) -> bool:
-    """Whether these are more than half of the voters and, during a change, also more than half of the outgoing voters."""
+    """Whether `nodes` are a majority of the voters and, during a change, also of the outgoing voters."""
     halves = [configuration.voters, *([configuration.voters_outgoing] if configuration.voters_outgoing else [])]
     return all(2 * len(half.intersection(nodes)) > len(half) for half in halves)
 
@@ -59,7 +60,7 @@ class Chain(list[Entry]):
 
     def __init__(self) -> None:
         super().__init__()
-        self.committed_in: list[Term] = []  # of the leader that committed each entry; never falls
+        self.committed_in: list[Term] = []  # the term of the leader that committed each entry; never decreases
         self._configurations: list[LoggedConfiguration] = []
 
     def append(self, entry: Entry) -> None:
@@ -85,7 +86,10 @@ class Chain(list[Entry]):
 
 
 class Log:
-    """The entries of one node after a base. Up to its base a log equals the committed chain (`logs`, `disks`)."""
+    """The entries of one node after its base index.
+
+    Up to the base, the log equals the committed chain; `logs` and `disks` check that.
+    """
 
     __slots__ = ("_chain", "_configurations", "_entries", "base_index")
 
@@ -110,7 +114,9 @@ class Log:
         return self._chain[index - 1].term if index else Term(0)
 
     def has(self, index: LogIndex, term: Term) -> bool:
-        """Two logs with the same term at an index are equal up to there (see `logs`)."""
+        """Whether the log has this entry. The term is enough: logs that agree on it are equal up to there
+        (see `logs`).
+        """
         return index <= self.last_index and self.term_at(index) == term
 
     def between(self, after: LogIndex, to: LogIndex) -> list[Entry]:
@@ -122,7 +128,7 @@ class Log:
 
     @property
     def newest(self) -> LoggedConfiguration:
-        """The newest configuration, which counts for this node."""
+        """The newest configuration, which is the one that this node uses."""
         return self._configurations[-1] if self._configurations else self._chain.configuration_at(self.base_index)
 
     def configurations_since(self, index: LogIndex) -> list[LoggedConfiguration]:
@@ -153,7 +159,7 @@ class Log:
         self.base_index = index
 
     def replaced(self, base_index: LogIndex, entries: Iterable[Entry]) -> "Log":
-        """Another log of the same cluster."""
+        """Return a new log with these entries, on the same chain."""
         return Log(self._chain, base_index, entries)
 
     def copy(self) -> "Log":

@@ -1,11 +1,14 @@
-"""V1: after the repair writes are acknowledged within 10 election timeouts, and all nodes reach the same state.
+"""V1: after the repair, writes are acknowledged within 10 election timeouts, and all nodes reach the same state.
 
-The time begins with the repair, or with the first write that is in progress after it. If a quorum needs followers that receive a snapshot
-first, it has that time once more, and some for each part of the snapshot. If no quorum runs, by any configuration that may count, the cluster promises nothing.
+The time counts from the repair, or from the first write after it. If a quorum needs followers that must first receive a
+snapshot, the same time is granted again, plus some for each chunk of the snapshot. Nothing is expected unless the
+running nodes are a quorum in every configuration that may be in effect.
 
-At the end a linearizable read must have been answered, if a client made one after the repair. All members must run then, except
-those that the plan keeps down or whose disks it changed. Otherwise a cluster that refuses to start would have no majority, and
-nothing would be expected from it. All that run must have applied the whole log, also those that needed a snapshot.
+At the end of the run:
+- If a client made a linearizable read after the repair, one such read must have been answered.
+- All members must be running, except those that the plan keeps down or whose disks it changed. Without this rule, a
+  cluster that refuses to start would pass, because nothing is expected without a majority.
+- All running members must have applied the whole log, including those that needed a snapshot.
 """
 
 from typing import Final
@@ -19,7 +22,7 @@ from bankd.types import LINEARIZABLE, NodeId
 
 NEVER_NS: Final = 2**63
 ELECTION_TIMEOUTS_MAX: Final = 10
-HEARTBEATS_PER_CHUNK: Final = 4  # of a snapshot: a lost one is requested with the next heartbeat
+HEARTBEATS_PER_CHUNK: Final = 4  # a lost chunk of a snapshot is requested again with the next heartbeat
 
 
 class Progress:
@@ -30,12 +33,12 @@ class Progress:
         tampered = {fault.node for fault in plan.faults if isinstance(fault, Rot | OlderCopy | Wipe)}
         self._may_be_down = tampered | plan.stays_down
         self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns
-        self._need_snapshots = frozenset[NodeId]()  # at the repair
+        self._need_snapshots = frozenset[NodeId]()  # the nodes that needed one at the time of the repair
         self._is_repaired = False
         self._calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
-        self._has_written = self._has_read = False  # after the repair; reads that are linearizable
+        self._has_written = self._has_read = False  # since the repair; only linearizable reads count
         self._reads_wanted = False
-        self.due_ns = NEVER_NS  # a write must have been acknowledged by then; the next call of `check`
+        self.due_ns = NEVER_NS  # the deadline for a write, at which `check` is called
 
     def repaired(self) -> None:
         self._is_repaired = True
@@ -63,7 +66,9 @@ class Progress:
             self._has_read |= request.mode == LINEARIZABLE
 
     def check(self) -> None:
-        """The time for a write is over."""
+        """The deadline for a write has passed. Raise a violation, unless one was acknowledged or the delay
+        is excused.
+        """
         self.due_ns = NEVER_NS
         healthy = self._cluster.healthy
         if self._has_written or not self._cluster.can_decide(healthy):
@@ -79,7 +84,7 @@ class Progress:
             raise Violation("V1", f"no write was acknowledged within {timeouts} after everything was repaired")
 
     def _without_log(self) -> frozenset[NodeId]:
-        """The nodes whose logs end before those of others begin, so they need a snapshot."""
+        """Return the nodes that need a snapshot, because their logs end before another node's log begins."""
         nodes = self._cluster.nodes.values()
         begins = max(node.log.base_index for node in nodes)
         return frozenset(node.name for node in nodes if node.log.last_index < begins)
@@ -92,7 +97,7 @@ class Progress:
                 raise node.violation("V1", "is down at the end, and was repaired")
 
     def finish(self, nodes: list[NodeRecord]) -> None:
-        """These nodes must have applied the whole chain. `states` checks that their states are equal."""
+        """Check that these nodes have applied all committed entries. `states` checks that their states are equal."""
         if self._reads_wanted and not self._has_read:
             raise Violation("V1", "no linearizable read was answered after everything was repaired")
         length = len(self._cluster.chain)

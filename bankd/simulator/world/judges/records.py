@@ -1,7 +1,7 @@
 """What the judges record about each node: its log, its disk and its snapshots.
 
-The records follow from what a node wrote, and from what its disk reported as durable. The judges ask the replica for nothing
-of this, so they find a replica that is wrong about itself.
+The records are built from what a node wrote, and from what its disk reported as durable. None of this is taken from the
+replica, so the judges can detect a replica that is wrong about its own state.
 """
 
 from bisect import bisect_left
@@ -19,14 +19,14 @@ from bankd.simulator.world.judges.log_records import Chain, Log, is_quorum
 from bankd.simulator.world.plans.plan import OlderCopy, Plan, Rot, Wipe
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 
-SNAPSHOTS_KEPT: Final = 2  # by every node; entries that fewer snapshots cover must stay in the log
+SNAPSHOTS_KEPT: Final = 2  # by every node; an entry must stay in the log until this many snapshots cover it
 
 
 class Violation(Exception):
     """An invariant does not hold. It ends the run.
 
-    `invariant` is its id in docs/guarantees.md. `node` is None if the violation concerns no single node. `at_ns`, the simulated
-    time, is set where the run ends.
+    `invariant` is its id in docs/guarantees.md. `node` is None if the violation concerns no single node. `at_ns`, the
+    simulated time, is set where the run ends.
     """
 
     def __init__(self, invariant: str, text: str, node: NodeId | None = None) -> None:
@@ -39,7 +39,7 @@ class Violation(Exception):
 
 @attrs.frozen(eq=False)
 class DiskContent:
-    """What a disk has at one time: a log, and a snapshot that covers the chain up to `covered_index`."""
+    """The content of a disk at one time: a log, and a snapshot that covers the chain up to `covered_index`."""
 
     log: Log
     covered_index: LogIndex
@@ -50,10 +50,11 @@ class DiskContent:
 
 @attrs.define(eq=False)
 class NodeRecord:
-    """One node, over all its processes.
+    """The record of one node, across all its restarts.
 
-    A node that lost data may still count for what it had before: its acknowledgements were true then, and a commit may depend
-    on them. While it is being refilled, what its disk has now counts for nothing.
+    A node that lost data still counts as a holder of the entries that it had before, because its acknowledgements were
+    true then, and a commit may depend on them. While it is being refilled, the current content of its disk does
+    not count.
 
     Invariant: `log` is `durable` with the writes in progress applied to it.
     Invariant: `covered_index` never falls, unless the plan replaces the disk by an older copy.
@@ -65,25 +66,25 @@ class NodeRecord:
     running: bool = False
     version_max: int = CLUSTER_VERSION_FIRST  # the newest cluster version that its program reads
     directory_id: DirectoryId = DirectoryId(0)
-    started_ns: int = 0  # its last process
+    started_ns: int = 0  # when its last process started
     state: HardState = attrs.field(factory=HardState)  # the last hard state that it wrote
     durable_state: HardState = attrs.field(factory=HardState)
     writes: deque[Persist] = attrs.field(factory=deque)  # in progress, oldest first
     stable_index: LogIndex = LogIndex(0)  # up to where the node believes that its log is durable
     commit_index: LogIndex = LogIndex(0)
     applied_index: LogIndex = LogIndex(0)
-    leads: Term = Term(0)  # the term that this process leads; 0: none
+    leads: Term = Term(0)  # the term that this process leads, or 0
     led: Term = Term(0)  # the last term that this process led
-    configuration_index: LogIndex = LogIndex(0)  # of the newest configuration before the turn, if it leads
+    configuration_index: LogIndex = LogIndex(0)  # on a leader: of its newest configuration before the turn
     snapshots: tuple[SnapshotRef, ...] = ()  # durable, the newest first: the two that a node must keep
     sendable: set[SnapshotRef] = attrs.field(factory=set)  # all that were durable while this process ran
     covered_index: LogIndex = LogIndex(0)  # two snapshots covered the log up to here, so it may be deleted
-    refilling: bool = False  # this process, or the last one, does not count
+    refilling: bool = False  # its current or last process does not count towards a quorum
     copied: bool = False  # it is refilling because its directory may be an older copy
     refilled: bool = False  # it reported that a leader has refilled it
-    read_history_file: Callable[[str], bytes | None] = lambda name: None  # what is durable of it
-    history_files: set[HistoryFile] = attrs.field(factory=set)  # that it relies on
-    lost: tuple[DiskContent, ...] = ()  # what it had before each loss, since it last counted
+    read_history_file: Callable[[str], bytes | None] = lambda name: None  # returns a file's durable bytes
+    history_files: set[HistoryFile] = attrs.field(factory=set)  # the files that it relies on
+    lost: tuple[DiskContent, ...] = ()  # its disk before each loss of data since it last counted towards a quorum
 
     @property
     def content(self) -> DiskContent:
@@ -91,11 +92,11 @@ class NodeRecord:
 
     @property
     def counted(self) -> tuple[DiskContent, ...]:
-        """What counts for a commit."""
+        """The disk contents that count towards committing an entry."""
         return self.lost if self.refilling else (*self.lost, self.content)
 
     def add_snapshots(self, snapshots: Sequence[SnapshotRef]) -> None:
-        """These became durable. A snapshot replaces another one at the same index."""
+        """Record that these snapshots became durable. A snapshot replaces another one at the same index."""
         self.sendable.update(snapshots)
         by_index = {snapshot.index: snapshot for snapshot in (*self.snapshots, *snapshots)}
         self.snapshots = tuple(by_index[index] for index in sorted(by_index, reverse=True)[:SNAPSHOTS_KEPT])
@@ -107,7 +108,7 @@ class NodeRecord:
 
 
 class ClusterRecord:
-    """All nodes, and what is committed."""
+    """The records of all nodes, and the committed entries."""
 
     def __init__(self, plan: Plan) -> None:
         self.now_ns = 0
@@ -122,13 +123,13 @@ class ClusterRecord:
 
     @property
     def possible_members(self) -> list[Configuration]:
-        """All configurations that may count on a node that could lead."""
+        """All configurations that a possible leader may be using."""
         newest = self.chain.newest
         others = [node.log.newest for node in self.nodes.values() if node.log.newest.index > newest.index]
         return [newest.members, *(one.members for one in others)]
 
     def can_decide(self, nodes: Collection[NodeId]) -> bool:
-        """Whether these are a quorum by every configuration that may count."""
+        """Whether `nodes` are a quorum in every configuration that may be in effect."""
         return all(is_quorum(members, nodes) for members in self.possible_members)
 
     @property
@@ -147,7 +148,7 @@ class ClusterRecord:
         return node.durable.has(index, term) or node.content.has(index, term, self.chain)
 
     def holders(self, entry: Entry) -> list[NodeId]:
-        """The nodes that count for having this entry on their disks."""
+        """Return the nodes that count as having this entry on their disks."""
         return [
             node.name
             for node in self.nodes.values()
@@ -155,7 +156,7 @@ class ClusterRecord:
         ]
 
     def reach(self, content: DiskContent) -> int:
-        """Up to where this has the chain without a gap. Every node has the first entry."""
+        """Return the index up to which a disk holds the chain without a gap. Every node has the first entry."""
         log, covered = content.log, max(content.covered_index, 1)
         if log.base_index > covered:
             return covered
@@ -165,7 +166,9 @@ class ClusterRecord:
         return covered + max(differs - 1, 0)
 
     def is_tampered(self, name: NodeId, *kinds: type[Rot | OlderCopy | Wipe], since_ns: int = 0) -> bool:
-        """Whether the plan has changed this disk in one of these ways: then the program did not lose what is missing."""
+        """Whether the plan has changed this disk in one of these ways. If so, missing data is not the
+        program's fault.
+        """
         return any(
             isinstance(fault, kinds) and fault.node == name and since_ns <= fault.at_ns <= self.now_ns
             for fault in self._plan.faults

@@ -1,13 +1,13 @@
 """K15: while a majority of the voters' clocks agree, every entry gets their time, whatever the leader's clock says.
 
-The judge knows the true clocks from the plan. It leaves out a clock that has jumped lately, because nodes may still go
-by what they read before.
+The judge knows the true clocks from the plan. It ignores a clock that has jumped recently, because nodes may still rely
+on a reading from before the jump.
 
 An entry may be later than the majority's time only if it follows an earlier entry by the smallest step. It may be
-earlier only if the leader could not know better: it has not heard that majority, although it has waited for an election
-timeout since it was elected, and since its own clock jumped.
+earlier only if the leader could not know better: it has not heard from that majority, although it has waited for an
+election timeout since it was elected, and since its own clock jumped.
 
-Limits: nothing is judged while an old program may run, because it neither tells its clock nor asks for others.
+Limits: nothing is judged while an old program may run, because it neither reports its clock nor asks for others.
 """
 
 from collections.abc import Sequence
@@ -26,9 +26,9 @@ from bankd.wire.entries import decode_batch
 
 S: Final = 1_000_000_000
 AGREE_NS: Final = 2 * S  # as in docs/guarantees.md
-NEAR_NS: Final = 2 * AGREE_NS + S  # of an entry to the majority's clocks, beside a round trip
-REMEMBERED_NS: Final = 10 * S  # how long a node goes by a reading
-HEARD_NS: Final = 5 * S  # a node certainly goes by a response to a request of this age
+NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks, plus a round trip
+REMEMBERED_NS: Final = 10 * S  # how long a node may rely on a reading of another clock
+HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the request within this time
 
 
 class Times:
@@ -39,13 +39,13 @@ class Times:
         self._timeout_ns = plan.product.election_timeout_ns
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
         self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)
-        # Clocks that run at different rates seem further apart than they are, by readings of different ages.
+        # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
         self._agree_ns = AGREE_NS - 4 * max(abs(its.drift_ppm) for its in traits) * self._window_ns // PPM
         has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
         self._all_tell = not plan.is_upgraded or (plan.upgraded == set(plan.nodes) and not has_downgrade)
         self._jumped_ns: dict[NodeId, int] = {}
-        self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # of each process: when it asked, for each response
-        self._waits_from_ns: dict[NodeId, int] = {}  # its election or its last large jump, by its monotonic clock
+        self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # by node and peer: when the answered request was sent
+        self._waits_from_ns: dict[NodeId, int] = {}  # its election or last large jump, on its monotonic clock
         self._latest_ns = 0  # the latest time in any entry
 
     def fault_began(self, now_ns: int, fault: Fault) -> None:
@@ -106,7 +106,9 @@ class Times:
         return {}
 
     def _has_heard(self, node: NodeRecord, agreeing: dict[NodeId, int]) -> bool:
-        """Whether a quorum of these clocks is the leader's own, or was read lately and after its own last jump."""
+        """Whether the leader knows a quorum of these clocks: its own, and those that it read recently,
+        after its last jump.
+        """
         jumped_ns = self._clocks[node.name].monotonic_ns(self._jumped_ns.get(node.name, -HEARD_NS))
         since_ns = max(self._monotonic_ns(node) - HEARD_NS, jumped_ns + HEARD_NS)
         heard = {node.name, *(peer for peer, asked_ns in self._heard_ns[node.name].items() if asked_ns >= since_ns)}

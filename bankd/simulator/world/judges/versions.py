@@ -1,13 +1,15 @@
 """S5: the cluster version never decreases, and is raised only when every member reads it (`core.versions`).
 
-- A leader writes each entry under the version of the newest configuration in its log. If it runs the old program, it writes the first
-  version. It puts no later field, such as a memo, into an entry of an older version, because all nodes would ignore it.
-- A leader raises the version only if it knows from its connections that every other member reads the new one. All its other configurations keep the version.
-- A node connects with no peer whose program does not read the version that the node knows to be committed.
-- A snapshot has the version of its index. That of an old program has the first one.
+- A leader writes each entry under the version of the newest configuration in its log. If it runs the old program, it
+  writes the first version. It puts no later field, such as a memo, into an entry of an older version,
+  because all nodes would ignore it.
+- A leader raises the version only if it knows from its connections that every other member reads the new one. All its
+  other configurations keep the version.
+- A node does not connect to a peer whose program cannot read the version that the node knows to be committed.
+- A snapshot has the version of its index. A snapshot of an old program has the first version.
 
-K14: a program ends at an entry if it does not read that entry's version, and at no other. That happens to no node that has run the old
-program from the beginning: the version would not have been raised.
+K14: a program stops at an entry exactly if it cannot read that entry's version. This must never happen to a node that
+has always run the old program, because then the version must not have been raised.
 """
 
 from collections.abc import Collection, Sequence
@@ -33,7 +35,7 @@ class Versions:
         self._raises_version = plan.raises_version and not plan.stays_down
         self._written = CLUSTER_VERSION_FIRST  # the highest version of any entry with commands
         self._has_been_new = set(plan.upgraded)
-        self._reported: dict[NodeId, dict[NodeId, int]] = {}  # by process: what its connected peers read
+        self._reported: dict[NodeId, dict[NodeId, int]] = {}  # by node: the version that each connected peer reads
         for node in plan.upgraded:
             cluster.nodes[node].version_max = CLUSTER_VERSION_NEWEST
 
@@ -121,7 +123,10 @@ class Versions:
     # The end
 
     def finish(self, healthy: Collection[NodeId]) -> None:
-        """An operator has asked for the raise since the repair. `healthy`: the nodes that run and lost nothing."""
+        """Check that a version raise, which an operator requested after the repair, has happened if it was possible.
+
+        `healthy` are the nodes that run and have lost nothing.
+        """
         newest = self._cluster.chain.newest.members
         is_possible = self._raises_version and newest.members <= set(healthy) and not newest.voters_outgoing
         if is_possible and newest.version < CLUSTER_VERSION_NEWEST:
@@ -131,7 +136,7 @@ class Versions:
 
 
 def _has_texts(entry: Entry) -> bool:
-    """Whether a program that reads the newest version finds optional texts in this entry, if it ignores the version."""
+    """Whether this entry holds optional texts when it is decoded as the newest version, whatever version it names."""
     newest = encode_batch_head(TimeNs(0), CLUSTER_VERSION_NEWEST) + entry.body[HEAD_BYTES:]
     commands = [command for command in decode_batch(newest).commands if isinstance(command, SubmitTransfers)]
     return any(command.optional for command in commands)

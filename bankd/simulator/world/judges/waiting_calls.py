@@ -1,8 +1,8 @@
 """B1: how many calls wait at each node, and for how long.
 
-Writes and reads have separate limits, so neither can block the other (K13). One leadership transfer may wait, and a few membership
-changes and upgrades. A call waits until its deadline by the node's own clock, and then until the next tick at which the node checks
-deadlines. A logged call waits until it is answered, too.
+Writes and reads have separate limits, so neither can block the other (K13). One leadership transfer may wait, and a few
+membership changes and upgrades. A call waits until its deadline by the node's own clock, and then until the next tick
+at which the node checks deadlines. A call that is already in the log also counts as waiting until it is answered.
 
 The judge counts what a node received and answered, and compares that with the node's own count.
 """
@@ -54,9 +54,9 @@ class WaitingCall:
     call: Call
     known_index: LogIndex  # the highest index that any client knew when the call arrived
     late_tick: int | None = None  # when its deadline was first seen to have passed
-    index: LogIndex = LogIndex(0)  # of its entry; 0: it is in no log
+    index: LogIndex = LogIndex(0)  # of its entry; 0 if it is in no log yet
     term: Term = Term(0)
-    place: int = 0  # among the commands of its entry
+    place: int = 0  # its position among the commands of its entry
 
 
 @attrs.define(eq=False)
@@ -78,7 +78,7 @@ class ProcessCalls:
                 self.unlogged[call.reply_to] = waiting
 
     def answer(self, reply_to: ReplyTo) -> WaitingCall | None:
-        """Remove a call that is answered. None: no such call waits."""
+        """Remove and return a call that was answered. Return None if no such call waits."""
         answered = self.waiting.pop(reply_to, None)
         if answered is not None:
             self.counts[QUEUES[type(answered.call)]] -= 1
@@ -116,7 +116,7 @@ class WaitingCalls:
         return any_calls
 
     def refused(self, node: NodeRecord, replies: Sequence[Reply]) -> None:
-        """Writes that this turn refused are not among those that it logged."""
+        """Remove the writes that this turn refused from those that it may have logged."""
         unlogged = self.of[node.name].unlogged
         for reply_to, result in replies:
             if isinstance(result, Refusal) and result.code is not Code.UNKNOWN:
@@ -131,7 +131,7 @@ class WaitingCalls:
                 raise node.violation("B1", f"lets {count} {queue} wait, at most {self._counts_max[queue]}")
 
     def check_deadlines(self, node: NodeRecord) -> None:
-        """All calls that still wait after a turn have time left, or are answered within the next few ticks."""
+        """Check that no call still waits LATE_TICKS_MAX ticks after its deadline."""
         calls = self.of[node.name]
         if calls.ticks == calls.checked_tick:
             return
