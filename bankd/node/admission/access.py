@@ -1,13 +1,13 @@
-"""What a client may do, by the file of callers (`auth.tokens`, bankd/auth/callers.py).
+"""Decide what a client may do, by the file of callers (`auth.tokens`, bankd/auth/callers.py).
 
-A client proves who it is in the handshake: by the token in its Hello, otherwise by its certificate. Its rights are looked up at each call, so a
-change of the file also applies to existing connections.
+A client proves who it is in the handshake: by the token in its Hello, or else by its certificate. Its rights are looked
+up at each call, so a change of the file also applies to existing connections.
 
-`auth.required` counts only under a cluster version that says that every node checks calls. An old node forwards everything that it is asked. A
-new cluster gets that version before its first write, so there it counts from the start.
+`auth.required` takes effect only under a cluster version in which every node checks calls, because an old node forwards
+every call unchecked. A new cluster gets that version before its first write, so there it applies from the start.
 
-Other nodes are not checked here. They forward calls that they have checked themselves, and only a node's certificate gets a
-connection as a PEER (encryption.py). The flag *hopped* proves nothing.
+Other nodes are not checked here. They forward only calls that they have checked themselves, and only a node's
+certificate gets a connection as a PEER (io/encryption.py). The *hopped* flag of a call proves nothing.
 """
 
 import logging
@@ -33,7 +33,7 @@ log = logging.getLogger("bankd.node.access")
 
 EVERYTHING: Final = Rights(Role.ADMIN)
 
-PresentRights = Callable[[], Rights | None]  # None: an unknown caller
+PresentRights = Callable[[], Rights | None]  # it returns None for an unknown caller
 
 
 class Access:
@@ -50,9 +50,10 @@ class Access:
             self._load(self._read_last)
 
     def refresh(self) -> None:
-        """Load the file of callers again if it has changed since it was loaded, and not since the last call. It reads a file, and so may block.
+        """Load the file of callers again if it has changed. This reads a file, and so may block.
 
-        While a new file is copied it may be empty, or end early. That would refuse callers that it has.
+        A new content is loaded only when two calls in a row have read it. While a file is copied it may be empty or end
+        early, and loading that would refuse valid callers.
 
         Raises:
           ConfigInvalid: it has faults, and the old content stays in use.
@@ -83,13 +84,13 @@ class Access:
         log.info("callers_loaded count=%d", len(self._callers.by_name))
 
     def check_hello(self, theirs: Hello) -> Refusal | None:
-        """Return why a client is refused, or None. A token must be valid, also if none is required."""
+        """Return why a client is refused, or None. A token must be valid, even if none is required."""
         is_valid = not theirs.credentials or self._callers.with_hash(_hash(theirs)) is not None
         return None if is_valid or not self._path else UNAUTHENTICATED
 
     @property
     def mode(self) -> AuthMode:
-        """Return what clients need that have neither a token nor a certificate."""
+        """How this node treats clients that have neither a token nor a certificate."""
         if not self._path:
             return AuthMode.OFF
         if not self._required:
@@ -105,18 +106,21 @@ class Access:
         return self._look_up(_hash(theirs) if theirs.credentials else "", _owner_of(stream))
 
     def rights_by(self, token: str, owner: CertificateName | None) -> Rights | None:
-        """Return the present rights of who has this token ("": none) and certificate, or None for an unknown caller."""
+        """Return the current rights of this token ("" for none) and certificate, or None for an unknown caller."""
         look_up = self._look_up(hash_token(token) if token else "", owner)
         return EVERYTHING if look_up is None else look_up()
 
     def find_caller(self, token: str) -> tuple[str, PresentRights | None]:
-        """Return the name of who has this token, and what `rights_of` returns. The name is empty for an unknown token, and for none ("")."""
+        """Return the name of the caller with this token, and what `rights_of` returns.
+
+        The name is empty if the token is unknown or empty.
+        """
         hashed = hash_token(token) if token else ""
         caller = self._callers.with_hash(hashed) if token else None
         return "" if caller is None else caller.name, self._look_up(hashed, None)
 
     def _look_up(self, token: str, owner: CertificateName | None) -> PresentRights | None:
-        """`token` is a hash."""
+        """Return what `rights_of` returns. `token` is the hash of the token, or ""."""
         if not self._path:
             return None
         name = self._name_of_client(owner)
@@ -130,7 +134,7 @@ class Access:
         return look_up
 
     def name_of(self, stream: trio.abc.Stream, theirs: Hello) -> str:
-        """Return who a client is, by its token or certificate. Empty if it has neither."""
+        """Return the name of a client, by its token or certificate, or "" if it has neither."""
         caller = self._callers.with_hash(_hash(theirs)) if theirs.credentials else None
         return self._name_of_client(_owner_of(stream)) if caller is None else caller.name
 

@@ -2,10 +2,11 @@
 
     audit who=ann host=10.0.0.5 call=change_members what='add n4' result=OK
 
-`result` is OK, or the reason of the refusal. A call that was forwarded is logged here, and not by the leader.
+`result` is OK, or the reason of the refusal. A forwarded call is logged here, and not by the leader.
 
-A client asks for a change of the members again until it is complete, and reads a snapshot in many parts. Such calls add a line only if their
-result differs from the last one. So a line says that the action began, and `configuration_changed` lines say how it went on.
+A client repeats a membership change until it is complete, and reads a snapshot in many parts. Such calls add a line
+only if it differs from the last one. So a line says that the action began, and `configuration_changed` lines say how it
+went on.
 """
 
 import logging
@@ -32,14 +33,17 @@ log = logging.getLogger("bankd.node.audit")
 log.setLevel(logging.INFO)  # also if log.level is higher
 
 ANONYMOUS: Final = "anonymous"
-DECODED_BYTES_MAX: Final = 4096  # of a request: anyone may send one, and be refused
+DECODED_BYTES_MAX: Final = 4096  # larger requests are not decoded for the log: any client can send one
 
 Note = Callable[[object], None]  # takes the answer to one call: a Refusal, or anything else
 
 
 class AuditTrail:
-    """The administrative actions of one client. The logs are shared by all clients, and limited: a client that repeats a call without a pause must
-    not fill the disk. Refused calls have one of their own, so that they cannot hide others."""
+    """Logs the administrative actions of one client.
+
+    All clients share the two logs, which are rate limited: a client that repeats a call must not fill the disk. Refused
+    calls have a log of their own, so that they cannot hide the others.
+    """
 
     def __init__(self, who: str, host: str, done: RateLimitedLog, refused: RateLimitedLog) -> None:
         self._who = who or ANONYMOUS
@@ -63,12 +67,12 @@ class AuditTrail:
 
 
 def forwarded_answer(frame: Frame) -> object:
-    """What another node answered to a call."""
+    """Return another node's answer to a call, as a `Note` takes it."""
     return decode_refusal(frame.body) if frame.kind is FrameKind.ERROR else frame
 
 
 def _describe(frame: Frame) -> tuple[str, bool]:
-    """What a call asks for, and whether it may continue the call before it."""
+    """Return what a call asks for, and whether it may continue the call before it."""
     if len(frame.body) > DECODED_BYTES_MAX:
         return f"a request of {len(frame.body)} bytes", False
     match decode_request(frame.method, frame.body):

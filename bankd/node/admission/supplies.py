@@ -1,20 +1,23 @@
-"""What a node may run out of: disk space, memory, and connections for clients. The rules, without any clock or I/O.
+"""The rules for what a node may run out of: disk space, memory, and client connections. There is no I/O here.
 
-Every write takes room forever, on every member. A member without any would end, and could not start again. If half of the voters or more did,
-even reads would fail. So there are three limits (K13):
+Every write takes room permanently, on every member. A member without room would end, and could not start again. If half
+of the voters did, even reads would fail. So there are three limits (K13):
 
     low       the node warns
-    short     a leader refuses writes if it is short, or if it could commit them only with the help of members that are
-    used up   a follower stores no more writes, and lags. What is left is for its next start, for changes of the members, and for elections
+    short     a leader refuses writes if it is short, or if it could commit them only with members that are short
+    used up   a follower stores no more writes, and lags
 
-The third one counts where other members have more room, so that they still take writes. It leaves those that are under way when writes are
-refused some room to end.
+The third limit matters where other members have more room, and so still take writes. It lies below the second, so that
+writes that are under way when the refusals begin can still be stored. The room below it is for the node's next start,
+for membership changes, and for elections.
 
-A new leader may need such a follower before it serves reads. So the follower stores once for each leader what it missed until then
-(core/raft/follower.py), as long as it has CATCH_UP_SHARE of what is left at the third limit. The rest is for its next start.
+A new leader may need such a follower before it can serve reads. So the follower stores what it has missed once for each
+leader (core/raft/follower.py), as long as it has CATCH_UP_SHARE of the room at the third limit. The rest is for its
+next start.
 
-A snapshot, the node's own or a leader's, must leave half of storage.min_free (snapshot/start.py). So a follower that misses entries which the
-leader's log no longer has catches up only when there is room for the snapshot and for that half.
+A snapshot, the node's own or a leader's, must leave half of storage.min_free (snapshot/start.py). So a follower that
+needs entries which the leader's log no longer has catches up only when there is room for the snapshot and for that
+half.
 
 The members tell each other by gossip that they are short.
 """
@@ -36,20 +39,20 @@ from bankd.storage.files.file_names import HISTORY
 from bankd.types import NodeId
 from bankd.units import byte_size
 
-# Times the least amount, below which a node is short.
+# The next four are multiples of `Supply.min_bytes`, below which a node is short.
 DISK_LOW: Final = 2.0
 DISK_USED_UP: Final = 0.25
-MEMORY_LOW: Final = 1.5  # that is when half of the memory is used
+MEMORY_LOW: Final = 1.5  # half of the memory is used
 MEMORY_USED_UP: Final = 0.75  # a quarter of the memory is left
 CATCH_UP_SHARE: Final = 0.8  # a fifth of storage.min_free, or of the memory
-RELIEF: Final = 1.1  # times as much must be left until a shortage is over, or it would begin and end every second
-# One part in so many must be left for the next start, which was measured to use 1.2 times the memory of the running node.
+RELIEF: Final = 1.1  # a shortage ends only this factor above its limit, or it would come and go every second
+# A third of the memory must stay free: the next start was measured to use 1.2 times the memory of the running node.
 MEMORY_LEFT_SHARE: Final = 3
-CLIENTS_LOW_SHARE: Final = 8  # fewer places than one in so many are left
+CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of the places is free
 
-# Of memory. A million transfers were measured to take 200 to 250 MB, with ids of 32 letters.
+# The memory of one row. A million transfers were measured to take 200 to 250 MB, with ids of 32 letters.
 ROW_BYTES: Final = 250
-PROGRAM_BYTES: Final = 48 << 20  # without any data
+PROGRAM_BYTES: Final = 48 << 20  # the memory of a node without any data
 
 REFUSALS: Final[Mapping[str, Callable[[Iterable[NodeId]], Refusal]]] = {
     "disk": refusals.disk_full,
@@ -59,8 +62,11 @@ REFUSALS: Final[Mapping[str, Callable[[Iterable[NodeId]], Refusal]]] = {
 
 @attrs.define
 class Supply:
-    """Disk space or memory. `name`: as in REFUSALS. `place`, `least` and `reserve` complete the sentences. `low` and `used_up` are the other
-    limits, times the least amount."""
+    """Disk space or memory, with its three limits.
+
+    `name` is a key of REFUSALS. `place`, `least` and `reserve` are parts of the sentences in `text`. `low` and
+    `used_up` are the first and the third limit, as multiples of `min_bytes`, which is the second.
+    """
 
     name: str
     place: str
@@ -68,7 +74,7 @@ class Supply:
     reserve: str
     low: float
     used_up: float
-    left_bytes: int = 0  # when it was last asked
+    left_bytes: int = 0  # as of the last update
     min_bytes: int = 0
     is_low: bool = False
     is_short: bool = False
@@ -88,7 +94,7 @@ class Supply:
 
     @property
     def text(self) -> str:
-        """What to say about the node, after its name."""
+        """A sentence about this supply, with the node's name left out at its start."""
         has = f"has {byte_size(self.left_bytes)} {self.place}"
         if self.is_used_up:
             return f"{has}, less than {self.reserve}: it stores no more writes"
@@ -111,7 +117,7 @@ class Supplies:
 
     @property
     def short_of(self) -> str:
-        """The name of what this node is short of; empty: it has room for writes."""
+        """The name of the supply that this node is short of, or "" if it has room for writes."""
         return next((supply.name for supply in (self.disk, self.memory) if supply.is_short), "")
 
     @property
@@ -121,12 +127,12 @@ class Supplies:
 
     @property
     def catches_up(self) -> bool:
-        """Whether this node stores what a new leader needs, if it stores no other writes."""
+        """Whether this node has room to store what a new leader needs, even if it stores no other writes."""
         supplies = (self.disk, self.memory)
         return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in supplies)
 
     def fit(self, rows: int) -> Fit:
-        """Where there is memory for another state of so many rows, without what is left for the next start."""
+        """Return where another state of so many rows fits into the memory, keeping the reserve for the next start."""
         memory, needed_bytes = self.memory, rows * ROW_BYTES
         reserve_bytes = int(memory.used_up * memory.min_bytes)
         if not memory.min_bytes or needed_bytes <= memory.left_bytes - reserve_bytes:
@@ -142,7 +148,8 @@ class Supplies:
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
         """Return whether the node passed a limit, in either direction. So does `update_memory`.
 
-        `history_bytes`: what a history file that is due will take. While it does not fit, further transfers would only fill the memory.
+        `history_bytes` is the size of the history file that is due. While that does not fit, further transfers would
+        only fill the memory.
         """
         self._set_disk_limit(history_bytes)
         return self.disk.update(free_bytes, self.disk.min_bytes)
@@ -160,7 +167,10 @@ class Supplies:
 def refusal_of_writes(
     leader_id: NodeId, configuration: Configuration, connected: Collection[NodeId], short_of: Mapping[NodeId, str]
 ) -> Refusal | None:
-    """Return what the node answers to writes while it leads, or None if it takes them. `short_of`: of the nodes that are short."""
+    """Return the refusal with which the leader answers writes, or None if it takes them.
+
+    `short_of` has, for each node that is short, the name of the supply.
+    """
     if leader_id in short_of:
         nodes = [leader_id]
     elif has_quorum(configuration, {leader_id, *connected} - short_of.keys()):
@@ -184,7 +194,7 @@ def clients_shortage(clients: int, clients_max: int) -> Shortage | None:
 
 
 def history_shortage(names: Sequence[str], *, refuses_writes: bool) -> Shortage | None:
-    """Name a history file that the node cannot read. `refuses_writes`: the next entry needs it."""
+    """Name a history file that the node cannot read. `refuses_writes` says that the next entry needs it."""
     if not names:
         return None
     others = f", nor {len(names) - 1} others" if len(names) > 1 else ""

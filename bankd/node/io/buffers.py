@@ -3,7 +3,7 @@
 The memory is divided into shares, and each kind of buffer at each port gets one or two of them. So a flood at one port
 takes nothing from the others, and callers without rights take nothing from callers with rights.
 
-`Buffers` is the limit for the frames of the framed port. It is checked whenever a buffer grows.
+`Buffers` enforces the limit for the framed port. It checks the limit whenever a buffer grows.
 """
 
 from collections import Counter
@@ -14,10 +14,10 @@ from bankd.process.memory import read_memory
 from bankd.wire.frames import FrameDecoder
 
 SHARES: Final = 32
-SHARE_BYTES_MIN: Final = 8 * 2**20  # half of it holds the largest request
+SHARE_BYTES_MIN: Final = 8 * 2**20  # half a share holds the largest request
 SHARE_BYTES_MAX: Final = 256 * 2**20
 SHARE_BYTES_DEFAULT: Final = 64 * 2**20  # while the memory is not known
-RELIEVED: Final = 7 / 8  # of the limit is used after `Buffers` has made room, so that it seldom has to
+RELIEVED: Final = 7 / 8  # `Buffers` frees memory down to this part of its limit, so that it seldom has to
 
 
 def share_bytes(memory_bytes: int) -> int:
@@ -45,11 +45,11 @@ class Buffered(Protocol):
     def has_rights(self) -> bool: ...  # False: a client whose every call is refused as UNAUTHENTICATED
 
     @property
-    def request_bytes(self) -> int: ...  # of whole requests that wait for their turn
+    def request_bytes(self) -> int: ...  # the size of the complete requests that wait for their turn
 
 
 class Buffers:
-    """Frames that are arriving, requests that wait for their turn, and answers that are not read yet.
+    """Limits the memory of partly received frames, waiting requests and unread answers.
 
     Connections report only growth, so the sum may be too high. It is counted again before a connection loses anything.
     """
@@ -74,7 +74,10 @@ class Buffers:
         self._sum_bytes -= self._counted.pop(connection, 0)
 
     def _make_room(self) -> None:
-        """Take from silent connections first, then from the caller that holds most, and there from the fullest."""
+        """Skip requests and close connections until enough memory is free.
+
+        Silent connections go first, then those of the caller that holds the most, and among these the fullest.
+        """
         by_caller = Counter[str]()
         for connection in self._counted:
             connection.sender.flush()
@@ -93,7 +96,7 @@ class Buffers:
 
 
 def _keep_small(connection: Buffered) -> None:
-    """Keep no large frame of a caller without rights, and only a few answers for it.
+    """Limit a caller without rights to small frames and a few unread answers.
 
     A large request is skipped, and then refused. If its connection were closed, a program that has only forgotten its
     token would not learn why, nor that its write had no effect.

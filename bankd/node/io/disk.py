@@ -1,10 +1,10 @@
-"""Pass writes of the log to its thread, and report them to the event loop when they are durable.
+"""Pass writes to the log's thread, and report them to the event loop when they are durable.
 
-A write goes to the thread with its number. Its completion returns through trio's token, and only then do the messages that waited
-for it leave. Writes complete in order, so number n covers every write up to n. While the disk is idle, and fast enough for those who
-would wait, a small write is made durable immediately instead, without the thread (`Committer.commit_now`).
+Each write has a sequence number. The thread reports its completion through trio's token, and only then are the messages
+sent that waited for it. Writes complete in order, so number n covers every write up to n. While the disk is idle and
+fast enough, a small write is synced at once in the event loop instead (`Committer.commit_now`).
 
-A failure on the thread, or on the way back, goes to the loop, which ends the node.
+A failure in the thread, or while its result is handled, goes to the replica's loop, which ends the node.
 """
 
 from collections import deque
@@ -23,7 +23,7 @@ DURATIONS_KEPT: Final = 1024
 
 
 class Committer(Protocol):
-    """What writes the log: a thread over real files, or a fake in the loop."""
+    """Writes the log. In the program it is a thread over real files, in tests a fake that runs in the event loop."""
 
     def submit(self, persist: Persist) -> None: ...
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None: ...
@@ -35,13 +35,16 @@ OnFailed = Callable[[Exception], None]
 
 
 class DiskWriter:
-    """`durable(write_seq, messages)` is called in the event loop, in the order of the writes, and `failed(error)`
-    for what went wrong there or on the way; what is called after that is for them to ignore."""
+    """Holds the messages of each write until the write is durable.
+
+    `durable(write_seq, messages)` is called in the event loop, in the order of the writes. `failed(error)` is called
+    when a write or its callback fails. The owner must ignore all calls after that.
+    """
 
     def __init__(
         self, *, durable: Callable[[int, Sequence[Message]], None], failed: Callable[[Exception], None]
     ) -> None:
-        self.writes = Histogram()  # with their syncs; one may be for many writes
+        self.writes = Histogram()  # durations, including the sync; one sync may cover many writes
         self._durable = durable
         self._failed = failed
         self._held: deque[tuple[int, tuple[Message, ...]]] = deque()
@@ -53,11 +56,12 @@ class DiskWriter:
         self._committer = make(self._on_durable_in_thread, self._on_failed_in_thread)
 
     def submit(self, persist: Persist, wait_s_max: float) -> None:
-        """Have a write made durable; `durable` is called for it later, or before this returns if that takes at most `wait_s_max`,
-        as far as recent writes tell.
+        """Make a write durable, and then call `durable` for it.
+
+        If recent writes suggest that it takes at most `wait_s_max`, that happens before this method returns.
 
         Raises:
-          DiskFailed: the write was tried on the spot and failed; the node must end.
+          DiskFailed: the write was made at once and failed. The node must end.
         """
         assert self._committer is not None, "submit before start"
         duration_s = self._committer.commit_now(persist, wait_s_max)
@@ -68,18 +72,18 @@ class DiskWriter:
         self._held.append((persist.write_seq, persist.then_send))
         if duration_s is None:
             self._committer.submit(persist)
-        else:  # the thread has finished those before it, and has not said so yet
+        else:  # the thread has finished the earlier writes, but its report has not arrived yet
             self._on_durable(persist.write_seq, duration_s)
 
     def fsync_p99_us(self) -> int:
-        """Over the last 1,024 writes, in microseconds; 0 when there was none."""
+        """Return the 99th percentile of the last 1,024 writes in microseconds, or 0 if there were none."""
         if not self._durations_s:
             return 0
         ordered = sorted(self._durations_s)
         return int(ordered[len(ordered) * 99 // 100] * 1e6)
 
     def stop(self) -> Committer:
-        """Take no more writes; hand out what must be closed, which may block for an fsync."""
+        """Take no more writes, and return the committer. The caller must close it, which may block for an fsync."""
         assert self._committer is not None, "stopped before started, or twice"
         committer, self._committer = self._committer, None
         return committer
@@ -99,7 +103,7 @@ class DiskWriter:
     def _on_durable_soon(self, write_seq: int, duration_s: float) -> None:
         try:
             self._on_durable(write_seq, duration_s)
-        except Exception as error:  # raised from here it would be a bug of trio's; the loop's task raises it
+        except Exception as error:  # trio would treat it as an internal error, so the loop's task raises it instead
             self._failed(error)
 
     def _on_durable(self, write_seq: int, duration_s: float) -> None:

@@ -1,4 +1,4 @@
-"""Whether a connection of a node is encrypted. One port takes TLS and plain text, as far as `tls.mode` allows.
+"""Decide whether a node's connections are encrypted. One port takes TLS and plain text, as `tls.mode` allows.
 
 | tls.mode | dials | accepts |
 |---|---|---|
@@ -7,7 +7,8 @@
 | dial | TLS | both |
 | require | TLS | TLS |
 
-A cluster changes over in this order, one node after the other. No connection falls back to plain text by itself.
+A cluster goes through these modes in this order, one node after the other. No connection falls back to plain text by
+itself.
 """
 
 import logging
@@ -81,7 +82,7 @@ class Encryption:
         return None if self._credentials is None else self._credentials.first_expiry
 
     def accepting_context(self) -> SSLContext | None:
-        """Return the present one for connections that others open, or None without a certificate."""
+        """Return the current context for connections that others open, or None without a certificate."""
         return None if self._credentials is None else self._credentials.accepting
 
     async def connect(self, address: str) -> Transport | TlsStream:
@@ -105,7 +106,9 @@ class Encryption:
         return encrypted
 
     async def accept(self, stream: Transport, do: DoWork) -> AcceptedStream:
-        """Read the first bytes of a connection, and encrypt it if they are TLS. `do` does the work of the handshake, at its turn.
+        """Read the first bytes of a connection, and encrypt it if they are TLS.
+
+        `do` decides when the work of the handshake is done.
 
         Raises:
           TlsFailed: the other side's certificate is not accepted, or this node's.
@@ -132,7 +135,9 @@ class Encryption:
         return check_certificate(stream, theirs)
 
     def refresh(self) -> None:
-        """Load the certificate again if its files have changed. Existing connections keep the old one. It reads files, and so may block.
+        """Load the certificate again if its files have changed. This reads files, and so may block.
+
+        Existing connections keep the old certificate.
 
         Raises:
           CertificateUnusable: the old certificate stays in use.

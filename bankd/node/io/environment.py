@@ -1,6 +1,6 @@
 """What a node uses of its machine: sockets, files, clocks, randomness, and the limits of its process.
 
-The program fills an `Environment` with the real ones, a test with streams and disks in memory.
+The program fills an `Environment` with the real ones. A test fills it with streams and disks in memory.
 """
 
 import os
@@ -43,10 +43,10 @@ class Random(Protocol):
 
 
 class WorkerThread(Protocol):
-    """Makes calls that may block, one at a time, outside the event loop: those on snapshot files."""
+    """Makes the blocking calls on snapshot files, one at a time, outside the event loop."""
 
     async def run(self, call: Callable[[], None]) -> None:
-        """Make the call and wait for it; raises what it raises.
+        """Make the call and wait for it. Its exception is raised here.
 
         Cancellation: immediate; a call in progress continues.
         """
@@ -54,14 +54,18 @@ class WorkerThread(Protocol):
     async def close(self) -> None:
         """Wait for a cancelled call that is still running.
 
-        Raises DiskFailed: it does not end.
+        Raises:
+          DiskFailed: the call does not end in time.
         """
 
 
 @attrs.frozen
 class Environment:
-    """`new_u64` draws what must not repeat, `random` what only has to differ between nodes. `cluster_version_max`: see
-    `core.versions`."""
+    """The machine, as a node sees it.
+
+    `new_u64` draws numbers that must never repeat, and `random` those that only have to differ between nodes.
+    `cluster_version_max` is the newest cluster version that the node reads (`core.versions`).
+    """
 
     listen: Callable[[str], Awaitable[list[trio.abc.Listener[Transport]]]]
     connect: Callable[[str], Awaitable[Transport | TlsStream]]
@@ -77,18 +81,16 @@ class Environment:
     new_u64: Callable[[], int]
     open_files_max: Callable[[], int]
     cluster_version_max: int = CLUSTER_VERSION_NEWEST
-    history_file_rows: int = FILE_ROWS  # the same on every node
+    history_file_rows: int = FILE_ROWS  # must be the same on every node
     service_manager: ServiceManager = ServiceManager()  # noqa: RUF009
-    reload: AutoResetEvent = attrs.field(
-        factory=AutoResetEvent
-    )  # set on SIGHUP: read files again that may have changed
+    reload: AutoResetEvent = attrs.field(factory=AutoResetEvent)  # set on SIGHUP, to reload files
 
 
 class SystemRandom:
     """Randomness from the operating system; elections need no reproducible draws outside a simulation."""
 
     def below(self, bound: int) -> int:
-        """A number from 0 up to, not including, `bound`."""
+        """Return a number from 0 up to, but not including, `bound`."""
         return random_u64() % bound
 
 
@@ -97,11 +99,12 @@ def random_u64() -> int:
 
 
 async def read_in_thread(open_disk: Callable[[], Opened], shutdown: trio.Event) -> Opened | None:
-    """Call `open_disk` in a thread, because a long log takes a while and a disk may hang; return None if `shutdown` is set first.
+    """Call `open_disk` in a thread, and return its result, or None if `shutdown` is set first.
 
-    The process does not wait for the thread at its end: to the disk that is a kill like any other.
+    A long log takes a while to read, and a disk may hang. The process does not wait for the thread when it ends. For
+    the data on the disk, that is the same as a kill.
 
-    Cancellation: immediate; the thread is left to itself.
+    Cancellation: immediate; the thread is abandoned.
     """
     token, is_read = trio.lowlevel.current_trio_token(), trio.Event()
     outcomes: list[Outcome[Opened]] = []
@@ -118,12 +121,14 @@ async def read_in_thread(open_disk: Callable[[], Opened], shutdown: trio.Event) 
 
 
 async def read_supplies_in_thread(path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
-    """Bytes that this process may still write on the file system of `path`, and its memory. A file system that hangs hangs this.
+    """Return how many bytes this process may still write on the file system of `path`, and its memory.
 
-    Cancellation: immediate; the question is left to its thread.
+    If the file system hangs, so does this call.
+
+    Cancellation: immediate; the thread is abandoned.
 
     Raises:
-      DiskFailed: the file system does not say.
+      DiskFailed: the file system does not report its free space.
     """
 
     def read() -> tuple[int, Memory | None]:
@@ -137,7 +142,7 @@ def start_group_commit(wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> 
 
 
 class TrioWorkerThread:
-    """A thread of trio's at a time."""
+    """A `WorkerThread` that uses one of trio's threads at a time."""
 
     def __init__(self) -> None:
         self._limiter = trio.CapacityLimiter(1)
@@ -155,7 +160,7 @@ class TrioWorkerThread:
 
 
 async def close_in_thread(committer: Committer) -> None:
-    """Let the log finish what it was given, but not forever: a disk that hangs must not keep the process.
+    """Let the log finish its pending writes, but not forever: a hung disk must not keep the process alive.
 
     Cancellation: shielded, for CLOSE_S_MAX at most.
 
@@ -169,7 +174,10 @@ async def close_in_thread(committer: Committer) -> None:
 
 
 def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
-    """For one run of trio, in which `look_up` answers for the names of all hosts from now on. It may block."""
+    """Return the real environment, for one run of trio.
+
+    From now on that run resolves all host names with `look_up`, which may block.
+    """
     trio.socket.set_custom_hostname_resolver(Resolver(look_up))
     return Environment(
         listen=listen_tcp,

@@ -1,7 +1,7 @@
 """Describe an error in one line for the log: the first cause in a group, cut to a bounded length.
 
-Text from the other side of a connection is logged as a quoted Python string, so it can neither start a line of its own nor fill
-the log.
+Text from the other side of a connection is logged as a quoted Python string, so it can neither start a line of its own
+nor fill the log.
 """
 
 import os
@@ -20,14 +20,17 @@ E = TypeVar("E", bound=BaseException)
 
 
 def innermost(error: BaseException) -> BaseException:
-    """The error itself, or the first one that a group holds, however deep."""
+    """Return the error itself, or the first one in a group, however deeply it is nested."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
 
 
 def only_error(failure: BaseException, *kinds: type[E]) -> E | None:
-    """The error, or one of a group, if all are of these kinds. An earlier kind counts first. None: there is another error, which may be a bug."""
+    """Return the error, or one error of a group, if all are of these kinds. An earlier kind is preferred.
+
+    Return None if there is an error of another kind, which may be a bug.
+    """
     group = failure if isinstance(failure, BaseExceptionGroup) else BaseExceptionGroup("", [failure])
     ours, others = group.split(kinds)
     if ours is None or others is not None:
@@ -39,7 +42,7 @@ def only_error(failure: BaseException, *kinds: type[E]) -> E | None:
 
 
 def describe_error(error: BaseException) -> str:
-    """The kind and the words of an error, or of the first of a group, for the log."""
+    """Return the type and the message of an error, or of the first error in a group, for the log."""
     cause = innermost(error)
     name, words = type(cause).__name__, str(cause)
     if isinstance(cause, OSError):
@@ -50,25 +53,25 @@ def describe_error(error: BaseException) -> str:
 
 
 def os_error_text(error: OSError) -> str:
-    """What the system says, as in "connection refused", without the words that trio puts in front."""
+    """Return the system's message, such as "connection refused", without the words that trio puts in front."""
     cause = error if error.__cause__ is None else innermost(error.__cause__)
     if not isinstance(cause, OSError) or not cause.errno:
         return str(error) or type(error).__name__
-    if isinstance(cause, gaierror):  # of a name that is not known; its numbers are not those of errno
+    if isinstance(cause, gaierror):  # a failed name look-up has numbers of its own, not those of errno
         return str(cause.strerror).lower()
     return os.strerror(cause.errno).lower()
 
 
 def peer_host(stream: trio.abc.Stream) -> str:
-    """The host at the other end, as the system knows it; "?" where there is none, or none any more."""
+    """Return the IP address of the other end, or "?" if the stream has none or is no longer connected."""
     if isinstance(stream, TlsStream):
         return peer_host(stream.transport)
     with suppress(OSError):
         if isinstance(stream, TcpTransport):
-            return str(stream.socket.getpeername()[0]).removeprefix("::ffff:")  # IPv4 that came to "[::]"
+            return str(stream.socket.getpeername()[0]).removeprefix("::ffff:")  # an IPv4 client of "[::]"
     return "?"
 
 
 def quoted(text: str) -> str:
-    """`text` in quotes and escaped, cut to TEXT_CHARS_MAX."""
+    """Return `text` quoted, escaped, and cut to TEXT_CHARS_MAX."""
     return repr(text if len(text) <= TEXT_CHARS_MAX else text[:TEXT_CHARS_MAX] + "...")

@@ -1,10 +1,10 @@
 """Share the processor between callers, so that a flood of calls delays neither Raft nor the calls of others.
 
-What callers ask for is done immediately, as long as it takes no more than SLICE_S in one pass of the receiver. More than that waits in a
-queue. There the callers take turns, however many connections each of them has, and after each slice all other tasks of the node run:
-heartbeats, the messages of peers, and the ledger.
+The work for callers is done at once, as long as it takes no more than SLICE_S in one pass of the receiver. Further work
+waits in a queue. There the callers take turns, however many connections each of them has. After each slice all other
+tasks of the node run: heartbeats, the messages of peers, and the ledger.
 
-Limits: one piece of work is never interrupted. Most take less than a millisecond; a large batch takes many.
+Limits: a piece of work is never interrupted. Most take less than a millisecond, but a large batch takes many.
 """
 
 from collections import deque
@@ -33,7 +33,7 @@ class FairQueue:
         self._wake = AutoResetEvent()
 
     def begin(self) -> None:
-        """A pass of the receiver begins. Its first piece of work begins a new slice."""
+        """Mark the start of a pass of the receiver. The first piece of work in it begins a new slice."""
         self._is_new = True
 
     def do_now(self, work: Work) -> bool:
@@ -52,7 +52,7 @@ class FairQueue:
         self._ends_s, self._is_new = self.now_s + self._slice_s, False
 
     def post(self, caller: str, work: Work) -> None:
-        """Have `work` done at the caller's turn. If it fails, `run` does."""
+        """Queue `work` for the caller's turn. If it raises an error, `run` raises it."""
         self._waiting.setdefault(caller, deque()).append(work)
         self._wake.set()
 

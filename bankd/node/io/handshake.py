@@ -9,10 +9,12 @@ from bankd.wire.hello import Hello, decode_hello, encode_hello
 
 
 async def receive_first_frames(stream: trio.abc.Stream, decoder: FrameDecoder, data: bytes = b"") -> list[Frame]:
-    """The first frame, and whatever came whole after it; empty when the other side ended before it. `data` was received before this call.
+    """Return the first frame and all complete frames that arrived with it, or none if the stream ends first.
+
+    `data` holds bytes that were received before this call.
 
     Raises:
-      ProtocolError: these are not frames.
+      ProtocolError: the bytes are not frames.
     """
     while data := data or bytes(await stream.receive_some(HELLO_BYTES_MAX)):
         if frames := decoder.feed(data):
@@ -22,12 +24,13 @@ async def receive_first_frames(stream: trio.abc.Stream, decoder: FrameDecoder, d
 
 
 async def exchange_hellos(stream: trio.abc.Stream, decoder: FrameDecoder, ours: Hello) -> Hello:
-    """Send our Hello and return the answer, which the caller must check. Frames right after it are dropped: nothing was asked
-    that they could answer.
+    """Send our Hello and return the other side's, which the caller must check.
+
+    Frames that arrive with it are dropped, because this side has not asked anything yet.
 
     Raises:
       HandshakeRefused: the other side refused our Hello, or its certificate is for another node.
-      ProtocolError, trio.BrokenResourceError: it does not speak our protocol, or ended.
+      ProtocolError, trio.BrokenResourceError: it does not speak our protocol, or closed the connection.
     """
     await stream.send_all(encode_hello(ours))
     frames = await receive_first_frames(stream, decoder)

@@ -1,16 +1,20 @@
-"""Keep track of connections, and close some when there are too many.
+"""Keep track of accepted connections, and close some when there are too many.
 
-Each kind has a limit of its own (descriptors.py), so that no kind takes the room of another:
-- Connections without a Hello: a new one replaces the oldest from the host that has the most. A Hello takes one round trip, so the oldest
-  is the least likely to send one. Those that wait for this node, and so have no deadline, stay. If there are no others, the new one is closed.
-- Clients: a new one replaces an idle one of the caller that has the most (caller_limits.py). If none is idle, it replaces one of a
-  caller that has more than its own, or else is refused.
-- Clients without rights: each gives way to any new client, and is asked to leave after STRANGER_CHECKS_MAX seconds.
-- Peers: one connection each. A new one replaces the old one. Peers that no configuration known here contains have a limit (acceptor.py).
-- Nodes that send gossip: one connection each. Beyond the limit, a new one replaces the one that has been idle the longest.
+Each kind has a limit of its own (bankd/process/descriptors.py), so that no kind takes the room of another:
+- Connections without a Hello: a new one replaces the oldest from the host that has the most. A Hello takes one round
+  trip, so the oldest is the least likely to send one. Connections that wait for this node have no deadline, and stay.
+  If there are no others, the new one is closed.
+- Clients: a new one replaces an idle one of the caller that has the most (bankd/auth/limits.py). If none is idle, it
+  replaces one of a caller that has more connections than its own caller, or else it is refused.
+- Clients without rights ("strangers"): each gives way to any new client, and is asked to leave after
+  STRANGER_CHECKS_MAX seconds.
+- Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
+  a limit (tasks/acceptor.py).
+- Nodes that send gossip: each has one connection. Beyond the limit, a new one replaces the one that has been idle the
+  longest.
 
-Once a second `close_dead` closes connections that do not read what is sent to them, peers that stopped sending pings, and gossip
-connections that were idle for long.
+Once a second, `close_dead` closes connections that do not read what is sent to them, peers that have stopped sending
+pings, and connections that have been idle for long.
 
 The node's memory limits the buffers of all connections (buffers.py), the handshakes, and the clients without rights.
 """
@@ -37,22 +41,22 @@ from bankd.wire.methods import Method
 CHECK_INTERVAL_S: Final = 1.0  # between two calls of `close_dead`
 STALLED_CHECKS_MAX: Final = 10
 MESH_IDLE_CHECKS_MAX: Final = 60  # the other node dials again when it has a message
-CLIENT_IDLE_CHECKS_MAX: Final = 600  # its next call connects again
-LINGER_S: Final = 1.0  # for a client that is asked to go, to read what was sent
+CLIENT_IDLE_CHECKS_MAX: Final = 600  # the client connects again for its next call
+LINGER_S: Final = 1.0  # how long a dismissed client has to read what was sent to it
 STRANGER_CHECKS_MAX: Final = 10  # then a client without rights is asked to connect again for its next call
-STRANGER_LEAVE_CHECKS: Final = 2  # for the calls that it sent before it heard that
-BUFFERS_SHARES: Final = 2  # of the memory; handshakes have one, and clients without rights another one
+STRANGER_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it sent before it was asked
+BUFFERS_SHARES: Final = 2  # shares of the memory; handshakes and clients without rights have one each
 
 
 class AcceptedConnection(Buffered, Protocol):
     """A connection after its handshake. Its reader sets `heard` when something arrives."""
 
-    peer: NodeId | None  # None: a client
+    peer: NodeId | None  # None for a client
     hello: Hello | None  # only a peer of Raft has one
     heard: bool
 
     @property
-    def is_busy(self) -> bool: ...  # something was asked, and is not answered yet
+    def is_busy(self) -> bool: ...  # whether a call has no answer yet
 
     @property
     def role(self) -> PeerRole: ...
@@ -66,7 +70,7 @@ class Connections:
         peer_idle_checks_max: int,
         is_member: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
-        """The buffers of the members' connections for Raft have only their own limits: no flood closes them."""
+        """The Raft connections of members are outside the shared buffer limit, so no flood closes them."""
         self._limits = limits
         self._is_member = is_member
         self._buffers = Buffers(0)
@@ -99,7 +103,7 @@ class Connections:
 
     @contextmanager
     def handshaking(self, timeout_s: float, host: str) -> Iterator[trio.CancelScope]:
-        """Register a handshake. The scope is cancelled after `timeout_s`, or earlier to make room for newer connections."""
+        """Register a handshake. The scope is cancelled after `timeout_s`, or earlier to make room for newer ones."""
         with trio.CancelScope(deadline=trio.current_time() + timeout_s) as scope:
             self._handshaking[scope] = host
             if len(self._handshaking) > min(self._limits.handshaking, self._strangers_max):
@@ -132,7 +136,7 @@ class Connections:
         return True
 
     def _close_oldest_stranger(self) -> None:
-        """Close the oldest client without rights of the host that has most. It does not linger: its memory is needed."""
+        """Close the oldest client without rights of the host that has the most, at once: its memory is needed."""
         [(most, _)] = Counter(client.sender.caller for client in self._strangers).most_common(1)
         oldest = next(client for client in self._strangers if client.sender.caller == most)
         send_goaway(oldest.sender)
@@ -181,7 +185,7 @@ class Connections:
         """Forget a connection that has ended."""
         self._unlist(connection)
         self._buffers.forget(connection)
-        connection.sender.on_growth = no_limit  # it leads back to the connection, which would be a cycle
+        connection.sender.on_growth = no_limit  # the callback refers to the connection, which would be a cycle
         if connection.peer is not None and self._nodes[connection.role].get(connection.peer) is connection:
             del self._nodes[connection.role][connection.peer]
 
@@ -202,7 +206,7 @@ class Connections:
         self._check_strangers()
 
     def _check_strangers(self) -> None:
-        """Ask clients to leave that have had no rights for long. Rights may come and go while a client is connected."""
+        """Ask clients to leave that have long had no rights. Rights may come and go while a client is connected."""
         before = self._strangers
         self._strangers = {client: before.get(client, 0) + 1 for client in self._clients if not client.has_rights}
         for client, checks in list(self._strangers.items()):
@@ -214,8 +218,11 @@ class Connections:
 
 @contextmanager
 def own_time(place: trio.CancelScope) -> Iterator[None]:
-    """Do not count the time of the block, in which this node does its part of a handshake, as the other side's. All clients may come at the
-    same moment, and if those that wait were closed, they would come again."""
+    """Stop the timeout of a handshake during the block, in which this node does its own part.
+
+    All clients may connect at the same moment. If those that wait for this node were closed, they would only come
+    again.
+    """
     left_s = place.deadline - trio.current_time()
     place.deadline = math.inf
     try:
@@ -225,7 +232,7 @@ def own_time(place: trio.CancelScope) -> Iterator[None]:
 
 
 def _replace(connection: AcceptedConnection, tls: TlsSession) -> None:
-    """Have a client connect again, because the keys of TLS have carried much. Other nodes do so by themselves (links.py)."""
+    """Make a client reconnect, because its TLS keys have carried much data. Nodes do so by themselves (links.py)."""
     if tls.worn_out:
         connection.sender.close()
     elif connection.role is PeerRole.CLIENT:
@@ -242,7 +249,7 @@ UNANSWERED_PINGS_MAX: Final = 4
 
 
 class KeepaliveAction(Enum):
-    """What a tick asks for."""
+    """What a link must do after a tick."""
 
     NOTHING = auto()
     PING = auto()
@@ -252,8 +259,8 @@ class KeepaliveAction(Enum):
 class Keepalive:
     """Decides whether the other side of a link is alive, by the pings that it leaves unanswered.
 
-    Time is counted in ticks of this node. A node that was stopped for a minute continues with a few ticks, not with a minute of silence,
-    and sends a ping before it closes a link (tests/FAULTS.md, P02, N06).
+    Time is counted in ticks of this node. A node that was suspended for a minute continues with a few ticks, not with a
+    minute of silence, and so sends a ping before it closes a link (tests/FAULTS.md, P02, N06).
     """
 
     def __init__(self, *, ping_interval_ticks: int) -> None:
@@ -263,7 +270,7 @@ class Keepalive:
         self._unanswered = 0  # pings in a row, each with a whole interval for its answer
 
     def received(self) -> None:
-        """A whole frame, of whatever kind, came from the other side."""
+        """Note that a whole frame, of any kind, came from the other side."""
         self._unanswered = 0
 
     def tick(self, ticks: int = 1) -> KeepaliveAction:

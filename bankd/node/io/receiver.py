@@ -1,12 +1,13 @@
 """Receive from all connections of a node in one task.
 
-The task waits for all connections at once, reads what has arrived on each, and submits all of it to the loop together. So calls of many
-connections join one turn, one entry of the log, and one write, and the answers on each connection leave in one send.
+The task waits for all connections at once, reads what has arrived on each, and submits all of it to the loop together.
+So the calls of many connections share one turn, one log entry and one write, and the answers on each connection leave
+in one send.
 
-Other nodes are read immediately. Clients are read while there is time, and after that in turn (fair_queue.py). Until then what they
-send waits in the kernel, and so do they.
+Other nodes are read immediately. Clients are read while the time slice lasts, and after that in turn (fair_queue.py).
+Until then their data waits in the kernel, which slows them down.
 
-If the other side breaks the protocol, that ends its connection and no other: the error is raised in the task that owns the connection.
+If the other side breaks the protocol, only its connection ends: the error is raised in the task that owns it.
 """
 
 from collections.abc import Callable
@@ -37,12 +38,12 @@ class Receiver:
     """The connections of one node, and what they have received since the last `submit`."""
 
     def __init__(self, poller: Poller, submit: Callable[[list[Event], list[Call]], None]) -> None:
-        """`submit` takes messages and calls to the loop."""
+        """`submit` passes messages and calls to the loop."""
         self.poller = poller
         self.turns = FairQueue(self.submit)
         self.messages: list[Event] = []
         self.calls: list[Call] = []
-        self.unsent: dict[Outbox, None] = {}  # with frames that `submit` sends
+        self.unsent: dict[Outbox, None] = {}  # outboxes that the next `submit` flushes
         self._submit = submit
 
     async def run(self) -> None:
@@ -57,7 +58,7 @@ class Receiver:
                 self.submit()
 
     def submit(self) -> None:
-        """Submit what was received to the loop, and send what is unsent."""
+        """Submit what was received to the loop, and flush the outboxes in `unsent`."""
         if self.messages or self.calls:
             messages, self.messages = self.messages, []
             calls, self.calls = self.calls, []
@@ -67,25 +68,26 @@ class Receiver:
 
 
 class Reader:
-    """Receives from one connection. While it is paused, the other side can send only what fits in the buffers of the kernel."""
+    """Receives from one connection. While it is paused, the other side can only fill the kernel's buffers."""
 
     def __init__(
         self, receiver: Receiver, sender: FrameSender, decoder: FrameDecoder, *, is_client: bool = False
     ) -> None:
         self.paused = True
-        self.ended = False  # by the other side
+        self.ended = False  # the other side has closed the connection
         self._receiver = receiver
         self._sender = sender
         self._decoder = decoder
         self._is_client = is_client
         self._bytes_min = CLIENT_BYTES if is_client else NODE_BYTES
-        self._waits = False  # for its turn to be read
+        self._waits = False  # it waits for its turn to be read
         self._take: Take = _drop
         self._error: Exception | None = None
 
     async def run(self, take: Take) -> None:
-        """Own the connection until one side ends it: send, and call `take` with the frames of each read. There are none if only a part of
-        one has arrived.
+        """Run the connection until one side ends it: send its frames, and call `take` with the frames of each read.
+
+        `take` gets an empty list if only a part of a frame has arrived.
 
         Raises:
           ProtocolError, TlsFailed: the other side broke the protocol.
@@ -104,7 +106,7 @@ class Reader:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether there is something that was not read yet, or that keeps it paused."""
+        """Whether the reader is paused, or has unread data that waits for its turn."""
         return self.paused or self._waits
 
     def pause(self) -> None:
@@ -115,19 +117,19 @@ class Reader:
     def resume(self) -> None:
         if self.paused and not self._sender.closed:
             receive = self._receive_in_turn if self._is_client else self._receive_now
-            # This may fail: the system limits how many are watched.
+            # This may fail: the system limits how many descriptors can be watched.
             self._receiver.poller.add(self._sender.transport, receive)
             self.paused = False
 
     def post(self, work: Work) -> None:
-        """Have `work` done at the caller's turn, unless the connection ends before. `run` raises its errors."""
+        """Queue `work` for the caller's turn. It is dropped if the connection ends first. `run` raises its errors."""
         self._receiver.turns.post(self._sender.caller, partial(self._attempt, work))
 
     def _receive_now(self) -> None:
         self._attempt(self._receive)
 
     def _receive_in_turn(self) -> None:
-        """The poller reports the connection in every pass until its turn comes."""
+        """Read now, or queue one read. The poller reports the connection in every pass until it is read."""
         if not (self._waits or self._receiver.turns.do_now(self._receive_now)):
             self._waits = True
             self.post(self._receive_at_last)
@@ -164,4 +166,4 @@ class Reader:
 
 
 def _drop(frames: list[Frame]) -> None:
-    """For a connection that has not begun, or has ended."""
+    """Ignore the frames of a connection that has not begun, or has ended."""

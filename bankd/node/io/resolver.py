@@ -1,13 +1,14 @@
 """Resolve host names in threads, so that a DNS server that does not answer delays nothing else.
 
-The system's getaddrinfo cannot be cancelled, and may take half a minute. So
+The system's getaddrinfo cannot be cancelled, and may take half a minute. Therefore:
 
-- These threads are not those of the disk. At most LOOKUPS_MAX names are looked up at the same time, and a further look-up fails immediately.
-- Each name has one thread, however many tasks ask for it. When an attempt to connect gives up, its look-up continues, and the next
-  attempt uses the answer: a slow server delays a connection, and does not prevent it.
-- The process ends without waiting for them (trio's threads are daemons).
+- Look-ups do not share threads with the disk. At most LOOKUPS_MAX names are looked up at the same time, and a further
+  look-up fails immediately.
+- Each name has one thread, however many tasks ask for it. When an attempt to connect gives up, its look-up continues,
+  and the next attempt uses the answer. So a slow server delays a connection, but does not prevent it.
+- The process ends without waiting for the threads (trio's threads are daemons).
 
-trio resolves names only; numeric addresses never come here.
+trio calls the resolver only for names, never for numeric addresses.
 """
 
 from collections.abc import Callable
@@ -19,7 +20,7 @@ import attrs
 import trio
 
 LOOKUPS_MAX: Final = 64
-ANSWER_KEPT_S: Final = 10.0  # for an attempt that is still to come
+ANSWER_KEPT_S: Final = 10.0  # how long an unclaimed answer waits for the next attempt
 
 LookUp = Callable[..., list[Any]]  # as socket.getaddrinfo
 Question = tuple[object, ...]  # its arguments
@@ -34,7 +35,7 @@ class _Lookup:
 
 
 class Resolver(trio.abc.HostnameResolver):
-    """Belongs to one run of trio. `look_up` may block, and is called in threads."""
+    """A resolver for one run of trio. `look_up` may block, and is called in threads."""
 
     def __init__(self, look_up: LookUp) -> None:
         self._look_up = look_up
@@ -50,7 +51,7 @@ class Resolver(trio.abc.HostnameResolver):
         proto: int = 0,
         flags: int = 0,
     ) -> list[Any]:
-        """As `socket.getaddrinfo`.
+        """Resolve a name, as `socket.getaddrinfo` does.
 
         Cancellation: immediate; the look-up continues.
 
@@ -62,7 +63,7 @@ class Resolver(trio.abc.HostnameResolver):
         lookup = self._lookups.get(question) or self._begin(question)
         await lookup.ended.wait()
         if self._lookups.get(question) is lookup:
-            del self._lookups[question]  # the next to ask gets a new answer
+            del self._lookups[question]  # the next caller starts a new look-up
         if lookup.failure is not None:
             raise lookup.failure
         return lookup.places
@@ -78,7 +79,7 @@ class Resolver(trio.abc.HostnameResolver):
         return lookup
 
     def _run(self, question: Question, lookup: _Lookup) -> None:
-        """In a thread."""
+        """Do the look-up. This runs in a thread."""
         try:
             lookup.places = self._look_up(*question)
         except Exception as error:

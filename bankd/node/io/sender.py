@@ -1,19 +1,19 @@
-"""Send the frames of one connection: the one writer that a trio stream may have.
+"""Send the frames of one connection. `FrameSender` is the only writer of its stream, as trio requires.
 
-Any task may `push`, and never waits. Frames gather until a flush, and leave in one send. A
-flush writes straight to the socket when the kernel has room, which is nearly always: the task
-after it, and a turn of the scheduler, are needed only for what did not fit.
+Any task may `push`, which never waits. Frames gather until a flush, and leave in one send. A flush writes straight to
+the socket when the kernel has room, which is nearly always. Only what does not fit needs the sender's task, and so a
+pass of the scheduler.
 
-What the other side does not take piles up here, and is bounded four times (tests/FAULTS.md, N07):
-- the connection's reader takes no more requests while it is `congested`: by what waits to be
-  sent, and by the answers that are expected for earlier requests;
-- a connection that takes nothing for several seconds is closed by `Connections.close_dead`;
-- beyond `bytes_max` it is closed immediately;
-- beyond UNCOUNTED_BYTES it counts for the limit of all connections together (buffers.py).
+Data that the other side does not read piles up here. Four limits bound it (tests/FAULTS.md, N07):
+- The connection's reader takes no more requests while the sender is `congested`. That counts what waits to be sent, and
+  the answers that are expected for earlier requests.
+- `Connections.close_dead` closes a connection that reads nothing for several seconds.
+- Beyond `bytes_max` the connection is closed immediately.
+- Beyond UNCOUNTED_BYTES the data counts towards the limit for all connections together (buffers.py).
 
-On an encrypted connection frames are encrypted when they leave, in the order in which they leave.
+On an encrypted connection, frames are encrypted when they leave, in the order in which they leave.
 
-Invariant: bytes reach the stream in the order of the pushes: nothing is written past a send in progress.
+Invariant: bytes reach the stream in the order of the pushes. Nothing overtakes a send in progress.
 """
 
 from collections.abc import Callable
@@ -26,18 +26,18 @@ from bankd.node.io.transport import Transport
 from bankd.wire.frames import FrameKind, encode_frame
 
 CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
-# Of one send by the task. A connection that takes that much between two checks is not stalled.
+# The size of one send by the task. A connection that reads that much between two checks is not stalled.
 PIECE_BYTES: Final = 64 * 1024
-UNCOUNTED_BYTES: Final = 16 * 1024  # so most pushes cost no counting
+UNCOUNTED_BYTES: Final = 16 * 1024  # smaller buffers are not counted, which keeps most pushes cheap
 _WOKEN: Final = trio.lowlevel.Abort.SUCCEEDED
 
 
 class AutoResetEvent:
     """An event that one task waits for again and again.
 
-    Setting it twice wakes the task once, and an event that is set before the wait is not lost. Every call under load and every outbox
-    that fills up goes through such an event. A new `trio.Event` for each wait takes 7% more processor time, trio-util's `AsyncBool` twice
-    as much.
+    Setting it twice wakes the task once, and an event that is set before the wait is not lost. Every call under load
+    and every outbox that fills up goes through such an event. A new `trio.Event` for each wait takes 7% more processor
+    time, and trio-util's `AsyncBool` twice as much.
     """
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class AutoResetEvent:
         self._sleeper: trio.lowlevel.Task | None = None
 
     def set(self) -> None:
-        """Wake the waiter now, or the next one immediately. Never blocks; not for other threads."""
+        """Wake the waiting task, or let the next wait return at once. It never blocks, and is not thread-safe."""
         self._set = True
         if self._sleeper is not None:
             trio.lowlevel.reschedule(self._sleeper)
@@ -54,7 +54,9 @@ class AutoResetEvent:
     async def wait(self) -> None:
         """Sleep until `set` was called since the last return, and clear it.
 
-        Always a checkpoint. Cancellation: nothing is lost, the next wait returns immediately if `set` came in between.
+        This is always a checkpoint.
+
+        Cancellation: nothing is lost. The next wait returns immediately if `set` was called in between.
         """
         if self._set:
             self._set = False
@@ -77,34 +79,34 @@ def no_limit() -> None:
 
 class FrameSender:
     def __init__(self, stream: Transport | TlsStream, *, bytes_max: int, caller: str = "") -> None:
-        """`caller` is who gets the answers (caller_limits.py)."""
+        """`caller` names who gets the answers, for the limits per caller (bankd/auth/limits.py)."""
         self.caller = caller
-        self.scope = trio.CancelScope()  # to cancel it closes the connection
+        self.scope = trio.CancelScope()  # cancelling it closes the connection
         self.closed = False
         self.expected_bytes = 0  # estimated size of the answers still due
         self.expected_write_bytes = 0  # the part of them that answers writes
-        self.forwarded_calls = 0  # that another node has not answered yet
-        self.writes_stall = False  # no write was answered for STALL_S (connection.py), and none since
+        self.forwarded_calls = 0  # calls that another node has not answered yet
+        self.writes_stall = False  # no write was answered for STALL_S (tasks/requests.py), and none since
         self.tls = stream.session if isinstance(stream, TlsStream) else None
         self.transport = stream.transport if isinstance(stream, TlsStream) else stream
-        self.on_growth: Callable[[], None] = no_limit  # a buffer of the connection has grown, and is not small
+        self.on_growth: Callable[[], None] = no_limit  # called when a buffer has grown and is not small
         self._bytes_max = bytes_max
         self._uncounted_bytes = min(bytes_max, UNCOUNTED_BYTES)
-        self._sent_bytes = 0  # of the chunk that the task is sending, and so still keeps
+        self._sent_bytes = 0  # the sent part of the chunk that the task still holds
         self._frames: list[bytes] = []
-        self._left_over = b""  # of a flush, ready for the stream: it leaves before the frames
+        self._left_over = b""  # what a flush could not write, ready for the stream; it leaves before the frames
         self._bytes = 0
         self._wake = AutoResetEvent()
-        self._sending = False  # the task has bytes in its hands
+        self._sending = False  # the task is in the middle of a chunk
         self._finishing = False
         self._uncongested = AutoResetEvent()
         self._uncongested_wanted = False  # a task waits in `wait_uncongested`
-        self._taken = False  # the other side took a piece from the task since the last round
+        self._taken = False  # the other side has read a piece from the task since the last check
         self._stalled_checks = 0
 
     @property
     def pending_bytes(self) -> int:
-        """Queued and not yet taken by the kernel."""
+        """The bytes that are queued and that the kernel has not taken yet."""
         return self._bytes
 
     @property
@@ -114,7 +116,7 @@ class FrameSender:
 
     @property
     def busy(self) -> bool:
-        """Whether there is anything to be sent, or to be answered yet."""
+        """Whether anything still has to be sent or answered."""
         return self._bytes + self.expected_bytes + self.forwarded_calls > 0
 
     @property
@@ -124,23 +126,26 @@ class FrameSender:
 
     @property
     def congested_by_writes(self) -> bool:
-        """Whether it would not be `congested` without the writes that wait for an answer."""
+        """Whether it is `congested` only because of the writes that wait for an answer."""
         return self.congested and self._bytes + self.expected_bytes - self.expected_write_bytes <= CONGESTED_BYTES
 
     def expect_answer(self, size: int, is_write: bool) -> None:
-        """A call was accepted here: about so many bytes will answer it."""
+        """Count the estimated size of the answer to a call that this node has accepted."""
         self.expected_bytes += size
         if is_write:
             self.expected_write_bytes += size
 
     def end_expected_answer(self, size: int, is_write: bool) -> None:
-        """The call is answered."""
+        """Undo `expect_answer`, because the call is answered."""
         self.expected_bytes -= size
         if is_write:
             self.expected_write_bytes -= size
 
     def push(self, frame: bytes) -> bool:
-        """Queue one frame for the next flush. Returns False if the connection is closed, or closes now because its outbox is full."""
+        """Queue one frame for the next flush.
+
+        Return False if the connection is closed, or closes now because its outbox is full.
+        """
         if self.closed:
             return False
         self._frames.append(frame)
@@ -164,7 +169,7 @@ class FrameSender:
             self._signal_uncongested()
 
     async def wait_uncongested(self) -> None:
-        """Sleep while `congested`. For one task. Cancellation: nothing is lost."""
+        """Sleep while `congested`. Only one task may wait. Cancellation: nothing is lost."""
         self._uncongested_wanted = True
         try:
             while self.congested:
@@ -173,7 +178,7 @@ class FrameSender:
             self._uncongested_wanted = False
 
     def count_stalled_checks(self) -> int:
-        """Return at how many checks in a row the other side had taken nothing of what waits for it. Called once a second."""
+        """Return for how many checks in a row the other side has read none of its data. Called once a second."""
         stalled = self._sending and not self._taken
         self._taken = False
         self._stalled_checks = self._stalled_checks + 1 if stalled else 0
@@ -197,7 +202,7 @@ class FrameSender:
         Raises:
           trio.BrokenResourceError: the other side is gone.
 
-        Cancellation: half a frame may have been sent, so the connection must be closed, and is marked so.
+        Cancellation: half a frame may have been sent, so the sender is marked as closed.
         """
         try:
             while True:
@@ -224,7 +229,7 @@ class FrameSender:
         self._sending, self._sent_bytes = False, 0
 
     def _take(self) -> bytes:
-        """All frames, as the stream gets them."""
+        """Remove all frames, and return them as one chunk, encrypted if the connection uses TLS."""
         chunk, self._frames = b"".join(self._frames), []  # a single one is not copied
         if self.tls is None:
             return chunk
@@ -233,7 +238,7 @@ class FrameSender:
         return encrypted
 
     def _relieve(self) -> bool:
-        """Close the connection if it is beyond its limit even after a flush. Otherwise report that it has grown."""
+        """Close the connection if it exceeds its limit even after a flush. Otherwise report that it has grown."""
         if self._bytes > self._bytes_max:
             self.flush()
         if self._bytes > self._bytes_max:

@@ -14,21 +14,19 @@ from bankd.node.io.transport import TcpListener, TcpTransport, Transport
 
 LISTEN_BACKLOG: Final = 128
 
-# A machine that vanished without a word is noticed after a minute and a half, of which it may sleep one.
+# With these options, a machine that has vanished is noticed after 90 seconds: 60 of silence, and three probes.
 KEEPALIVE_OPTIONS: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 
 MakeSocket = Callable[[int, int, int], socket.socket]
-Place = tuple[Any, ...]  # as socket.getaddrinfo gives it
+Place = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
 
-ABSENT: Final = frozenset(
-    {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL}
-)  # "localhost" names ::1 also where there is no IPv6
+ABSENT: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})  # "localhost" names ::1 even without IPv6
 
 
 async def listen_tcp(address: str, make_socket: MakeSocket = socket.socket) -> list[trio.abc.Listener[Transport]]:
-    """Listen on "host:port". The system probes connections that fall silent, and ends those of machines that are gone.
+    """Listen on "host:port". TCP keepalive ends the connections of machines that are gone.
 
-    "[::]" is every interface, for IPv4 as well; it is so also where the machine has no IPv6.
+    "[::]" means every interface, for IPv4 as well, even on a machine without IPv6.
 
     Raises:
       AddressUnusable: the port is taken, not allowed, or the host is not this machine's.
@@ -56,7 +54,7 @@ async def connect_tcp(address: str) -> TcpTransport:
     """Connect to "host:port"; small frames leave immediately.
 
     Raises:
-      OSError: nothing answers there, or this is not a valid address: gossip brings addresses that were never checked.
+      OSError: nothing answers there, or the address is invalid. Addresses from gossip were never checked.
     """
     try:
         return TcpTransport(await trio.open_tcp_stream(*split_address(address)))
@@ -65,7 +63,7 @@ async def connect_tcp(address: str) -> TcpTransport:
 
 
 def is_refused(error: OSError) -> bool:
-    """Whether the machine that was dialled runs, and no process listens there: it refused at every place of the address."""
+    """Whether the dialled machine runs but no process listens there: each of its IP addresses refused."""
     group = error.__cause__
     errors = group.exceptions if isinstance(group, ExceptionGroup) else (error,)
     numbers = {one.errno for one in errors if isinstance(one, OSError)} - ABSENT
@@ -77,10 +75,10 @@ async def _places(host: str, port: int) -> list[Place]:
 
 
 def _listening(places: Iterable[Place], make_socket: MakeSocket) -> list[socket.socket]:
-    """A socket at each place that this machine has.
+    """Return a listening socket for each of the places that this machine has.
 
     Raises:
-      OSError: it has none of them, or one cannot be used. Nothing stays open.
+      OSError: it has none of them, or one cannot be used. No socket stays open.
     """
     sockets: list[socket.socket] = []
     absent: OSError | None = None
@@ -103,9 +101,9 @@ def _listen_at(listening: socket.socket, place: Any) -> socket.socket:
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if listening.family == socket.AF_INET6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)  # whatever net.ipv6.bindv6only says
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # what is accepted inherits it, and these:
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # accepted sockets inherit this and the next
         for name, value in KEEPALIVE_OPTIONS.items():
-            if hasattr(socket, name):  # where it is not, the system's own pace must do
+            if hasattr(socket, name):  # otherwise the system's default applies
                 listening.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         listening.bind(place)
         listening.listen(LISTEN_BACKLOG)

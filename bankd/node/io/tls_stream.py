@@ -1,7 +1,7 @@
 """An encrypted connection of a node, in place of trio's `SSLStream`.
 
-It does the handshake. After that `FrameSender` encrypts what it sends, and `Reader` decrypts what it receives, without a task. `SSLStream`
-needs one for each connection.
+`TlsStream` does the handshake. After that, `FrameSender` encrypts what it sends and `Reader` decrypts what it receives,
+without a task. `SSLStream` would need a task for each connection.
 """
 
 from collections.abc import Awaitable, Callable
@@ -23,16 +23,17 @@ LINGER_S: Final = 1.0  # for the other side to read the alert
 
 
 class TlsStream(trio.abc.Stream):
-    """For one reader and one writer. `transport` is the plain stream below."""
+    """A TLS stream for one reader and one writer. `transport` is the plain stream below it."""
 
     def __init__(self, transport: Transport, session: TlsSession) -> None:
         self.transport = transport
         self.session = session
 
     async def do_handshake(self, do: DoWork, data: bytes = b"") -> bytes:
-        """Do the TLS handshake, and return the data that was received after it. `data` was received before this call.
+        """Do the TLS handshake, and return the data that arrived after it.
 
-        A handshake takes milliseconds of processor time, so `do` decides when to spend them.
+        `data` holds bytes that were received before this call. A handshake takes milliseconds of processor time, so
+        `do` decides when to spend them.
 
         Raises:
           TlsFailed: one side does not accept the other. Close the connection.
@@ -62,7 +63,8 @@ class TlsStream(trio.abc.Stream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Return the data of one read from the socket. `max_bytes` is ignored.
 
-        Raises TlsFailed: the other side rejected our certificate, or the data was changed on the way.
+        Raises:
+          TlsFailed: the other side rejected our certificate, or the data was changed on the way.
         """
         while not self.session.ended and (data := await self._receive()):
             if received := self.session.receive(data):
@@ -78,8 +80,10 @@ class TlsStream(trio.abc.Stream):
         return bytes(await self.transport.receive_some())
 
     async def _send_alert(self) -> None:
-        """Send the alert, and read until the other side closes the connection: if data is left unread, the kernel resets the connection, and
-        the alert may be lost."""
+        """Send the alert, and read until the other side closes the connection.
+
+        If data is left unread, the kernel resets the connection, and the alert may be lost.
+        """
         with suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError), trio.move_on_after(LINGER_S):
             await self.transport.send_all(self.session.send())
             while await self._receive():
@@ -87,7 +91,7 @@ class TlsStream(trio.abc.Stream):
 
 
 async def do_now(work: Callable[[], None]) -> None:
-    """For connections that this node makes itself: there are few."""
+    """Do the work of a handshake at once. This is for the few connections that this node dials itself."""
     work()
 
 
@@ -96,7 +100,7 @@ def _decrypt(session: TlsSession, data: bytes, received: list[bytes]) -> None:
 
 
 def check_certificate(stream: trio.abc.AsyncResource, theirs: Hello) -> Refusal | None:
-    """Return why the certificate of a node does not match its Hello, or None. Without TLS there is no certificate to check."""
+    """Return why a node's certificate does not match its Hello, or None if it does or there is no TLS."""
     if not isinstance(stream, TlsStream) or theirs.role is PeerRole.CLIENT:
         return None
     return check_owner(stream.session.peer, theirs.cluster, theirs.node_id)

@@ -1,7 +1,7 @@
-"""The connections of a node below TLS: streams of trio that can also be read and written without waiting, and one wait for all of them.
+"""The connections of a node below TLS: trio streams that can also be read and written without waiting.
 
-A node waits for all its connections in one task (receiver.py), because a task that is woken for each request costs more than the
-request. `Transport` and `Poller` are what that task needs of the system. Tests have both in memory.
+A node waits for all its connections in one task (receiver.py), because waking a task for each request costs more than
+the request. `Transport` and `Poller` are what that task needs from the system. Tests have both in memory.
 """
 
 import os
@@ -27,16 +27,19 @@ class Transport(trio.abc.Stream):
 
     @abstractmethod
     def send_now(self, data: bytes) -> int:
-        """Send what there is room for, and return how many bytes that was. For a broken connection this is 0: `send_all` raises the error."""
+        """Send as much as the kernel takes, and return the number of bytes.
+
+        For a broken connection that is 0, and `send_all` raises the error.
+        """
 
 
 class Poller(Protocol):
-    """Tells which transports can be read, or have ended. Those that are not read to the end are reported again."""
+    """Finds the transports that can be read or have ended. A transport with unread data is reported again."""
 
     def add(self, transport: Transport, receive: Receive) -> None: ...
-    def remove(self, transport: Transport) -> None: ...  # before it is closed: the next connection may get its number
-    async def wait(self) -> None: ...  # until there are some; for one task
-    def ready(self) -> list[Receive]: ...  # what was added with each of them
+    def remove(self, transport: Transport) -> None: ...  # call it before closing: the descriptor may be reused
+    async def wait(self) -> None: ...  # waits until a transport is ready; only one task may wait
+    def ready(self) -> list[Receive]: ...  # returns the callbacks of the ready transports
     def close(self) -> None: ...
 
 
@@ -44,7 +47,7 @@ class TcpTransport(Transport):
     def __init__(self, stream: trio.SocketStream) -> None:
         self.socket = stream.socket
         self._stream = stream
-        self._descriptor = stream.socket.fileno()  # -1 once it is closed: another connection may get the number
+        self._descriptor = stream.socket.fileno()  # -1 once it is closed, because the number may be reused
 
     def receive_now(self, bytes_max: int) -> bytes | None:
         try:
