@@ -1,8 +1,8 @@
 """The Python client of bank-cluster.
 
-`BankClient` is async (trio and asyncio), `SyncBankClient` blocks; both have the same calls and
-share one core that does no I/O. Names are imported when first used, so that a program that
-wants the blocking client alone never loads an async library.
+`BankClient` is async, for trio and asyncio, and `SyncBankClient` blocks. Both have the same methods, and share one core
+that does no I/O. Names are imported when they are first used, so a program that uses only the blocking client never
+loads an async library.
 """
 
 from importlib import import_module

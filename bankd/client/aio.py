@@ -1,8 +1,8 @@
-"""The async client, for trio and asyncio.
+"""Offer the async client, for trio and asyncio.
 
-One connection carries the calls of all tasks that share the client. Transfers that arrive while others are in progress travel together,
-as columns of one request. The core decides (core.py), the driver does the I/O (aio_driver.py), and the methods are written in
-bank_operations.py and cluster_operations.py.
+One connection carries the calls of all tasks that share the client. Transfers that arrive while others are in progress
+travel together, as the columns of one request. The core makes the decisions (core/client.py), and the driver does the
+I/O (drivers/aio_driver.py). Most methods are defined in bank_operations.py and cluster_operations.py.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -29,13 +29,16 @@ from bankd.types import LINEARIZABLE, ReadMode
 
 
 class BankClient:
-    """The client of one cluster for trio and asyncio: the calls of `SyncBankClient`, with `await`.
+    """An async client of one cluster, for trio and asyncio.
 
-    Use it in an `async with` block; all tasks of one event loop may share it. `max_in_flight` calls wait for answers at the same time,
-    further ones wait until one has ended. `environment` is for programs that make connections in their own way.
+    It has the arguments, methods and errors of `SyncBankClient`, and its calls are awaited. The further argument
+    `environment` is for programs that make connections in their own way.
 
-    Cancellation: a cancelled call is forgotten and its answer dropped; a write may still take effect,
-    once. Give `tx_id` yourself to ask later.
+    Use it in an `async with` block. All tasks of that event loop may share it. At most `max_in_flight` calls wait for
+    their answers at the same time, and further ones wait until one of these has ended.
+
+    A cancelled call is forgotten, and its answer is dropped. A cancelled write may still take effect, at most once.
+    Give it a `tx_id` of your own, so that you can ask for its status later.
     """
 
     def __init__(
@@ -53,7 +56,7 @@ class BankClient:
         token: str = "",
         environment: Environment = SYSTEM,
     ) -> None:
-        """Raises ValueError for an invalid endpoint, limit or certificate. Nothing is connected yet."""
+        """Check the arguments, without connecting. Raises ValueError for an invalid endpoint, limit or certificate."""
         options = ClientOptions(endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token)
         self._driver = AioDriver(options, environment)
         self._options = options
@@ -61,7 +64,14 @@ class BankClient:
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:
-        """A client from "bank://h1:7401,h2:7401/main?timeout=2s"; keywords win over the URL. Raises ValueError."""
+        """Make a client from a URL such as "bank://h1:7401,h2:7401/main?timeout=2s".
+
+        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate` and
+        `key`. Keyword arguments are passed to the constructor, and win over the URL.
+
+        Raises:
+          ValueError: the URL or one of its settings is invalid.
+        """
         return cls(**parse_url(url, **overrides))
 
     async def __aenter__(self) -> Self:
@@ -74,14 +84,22 @@ class BankClient:
         await self._driver.close()
 
     async def open(self) -> None:
-        """What `async with` does first, for programs with a hook for their start, and one for their end that calls `aclose`.
+        """Open the client, as `async with` does. It connects at the first call.
 
-        Any task of the event loop may open and close. A client that was closed can be opened again.
+        This is for programs that have a hook for their start, and one for their end that calls `aclose`. Any task of
+        the event loop may open or close the client, and a closed client can be opened again.
+
+        Raises:
+          RuntimeError: the client is open already.
         """
         await self._driver.open()
 
     async def aclose(self) -> None:
-        """End every waiting call and close the connections. Never hangs; a second time does nothing."""
+        """Close the connections, and end every waiting call with an error.
+
+        A write that was sent raises OutcomeUnknown, and any other call raises Unavailable. This method never hangs.
+        Closing a closed client does nothing.
+        """
         await self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
@@ -101,10 +119,13 @@ class BankClient:
     async def iter_accounts(
         self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
     ) -> AsyncIterator[Account]:
-        """All accounts that follow `after`, as they were when the first page was read. `timeout_s` is for each page.
+        """Yield all accounts whose ids follow `after`, as they were when the first page was read.
+
+        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds.
 
         Raises:
-          BankError: the bank changed between two pages, and the node's program cannot look back (reason "PROGRAM_TOO_OLD").
+          BankError: the bank changed between two pages, and the node is too old to look back (reason
+            "PROGRAM_TOO_OLD").
         """
         index = None
         while True:
@@ -120,7 +141,10 @@ class BankClient:
     async def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
     ) -> AsyncIterator[Transfer]:
-        """All recorded transfers for which the conditions of `list_transfers` hold, page by page. `timeout_s` is for each page."""
+        """Yield all recorded transfers that meet the conditions, of one account or of all.
+
+        The conditions and errors are those of `list_transfers`. Each page has `timeout_s` seconds.
+        """
         token = ""
         while True:
             page = await self.list_transfers(
@@ -142,17 +166,22 @@ class BankClient:
         duration_s: float | None = None,
         on_error: OnError | None = None,
     ) -> AsyncIterator[Change]:
-        """Every opened account and decided transfer in log order, of one account or of all, as they come.
+        """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
 
-        `after`: the `position` of the last change that the program has handled, or a log index; 0 is before the first change. Without it the
-        watch begins now. It has no gaps and no repeats, also over lost connections and new leaders, and has a connection of its own.
+        The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
+        log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
+        never if that is None.
 
-        It ends after `duration_s`, and never without it. If no node answers the first call within `timeout_s`, that is raised. For an account it
-        may take as long as `list_transfers`. Later the watch waits until a node answers, and passes each error to `on_error`.
+        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
+
+        A node must answer the first call within `timeout_s`. For one account, that call can take as long as
+        `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
 
         A program that leaves the loop early should use `contextlib.aclosing`, so that the connection closes at once.
 
-        Raises AccountNotFound.
+        Raises:
+          AccountNotFound: the account does not exist.
+          BankError: no node answered the first call in time, or trying again cannot help.
         """
         async with self._driver.another() as driver:
             watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
@@ -170,10 +199,13 @@ class BankClient:
         duration_s: float | None = None,
         on_error: OnError | None = None,
     ) -> AsyncIterator[ChangesPage]:
-        """The changes of `watch`, page by page, for programs that handle many changes together or store where a quiet account was left.
+        """Yield the changes of `watch` page by page. The arguments and errors are the same.
 
-        The `position` of a page is where the next one begins. The first page comes immediately. It may be empty, and so may later ones: one comes
-        every 10 seconds, even if nothing has changed.
+        This is for programs that handle many changes together, or that store their position while an account is quiet.
+        The `position` of a page is where the next one begins.
+
+        The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
+        page may be empty.
         """
         async with self._driver.another() as driver:
             watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
@@ -182,7 +214,10 @@ class BankClient:
 
 
 class ClusterAdmin:
-    """What operators ask. Calls with an `endpoint` go to exactly that node, over a connection of their own."""
+    """The methods for operators, which a client offers as its `cluster` attribute.
+
+    A call with an `endpoint` goes only to that node, over a connection of its own.
+    """
 
     def __init__(self, driver: AioDriver, options: ClientOptions) -> None:
         self._driver = driver

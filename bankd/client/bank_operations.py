@@ -1,8 +1,10 @@
-"""What programs call, written once for both clients.
+"""Define the methods for accounts and transfers, once for both clients.
 
-The methods below are coroutines, and become methods of the clients: of `BankClient` as they are, and of `SyncBankClient` through
-`blocking`, which runs each in a single step, since the coroutines of its driver wait for sockets themselves and never for an event loop.
-So `self` is either client. Of it they may use `_driver` and `_options` alone: the classes here are protocols, which the clients fulfil.
+The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs
+each in a single step, because its driver blocks on sockets and never waits for an event loop.
+
+So `self` is either client, and a method may use only its `_driver` and `_options`. The classes here are protocols that
+the clients satisfy.
 """
 
 from collections.abc import Collection, Iterable
@@ -35,16 +37,19 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 PAGE_TRANSFERS_MAX: Final = 1000
-CALL_S_MIN: Final = 0.001  # for a further call when the time is up: it fails with the right error
+CALL_S_MIN: Final = 0.001  # the timeout of a further call when the time is up, so that it fails with the right error
 
 
 class Conditions(TypedDict, total=False):
-    """Which transfers a history shows, and in which order. Times are datetimes with a time zone, or nanoseconds since 1970 UTC."""
+    """The keyword arguments that select and order the transfers of a history.
+
+    A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
+    """
 
     since: "datetime | int | None"  # recorded at this time or later
     until: "datetime | int | None"  # recorded before this time
     until_index: int  # recorded up to this log index
-    statuses: Collection[TransferStatus]  # one of these; empty: any
+    statuses: Collection[TransferStatus]  # only transfers with one of these; if empty, all
     text: str  # a part of the memo or of the reference, in upper or lower case
     newest_first: bool
     read: ReadMode | None
@@ -52,7 +57,7 @@ class Conditions(TypedDict, total=False):
 
 
 class Client(Protocol):
-    """What the methods use of the client that they belong to."""
+    """The attributes of a client that its methods may use."""
 
     @property
     def _driver(self) -> Driver: ...
@@ -62,38 +67,55 @@ class Client(Protocol):
 
 
 class LocalOperations(Client, Protocol):
-    """What needs no node, and so is the same method in both clients."""
+    """The methods that need no node, and so are the same in both clients."""
 
     def make_tx_id(self) -> str:
-        """A new id (UUIDv7), for callers that must know it before they send."""
+        """Return a new id (a UUIDv7), so that a program can store it before it sends the transfer."""
         return self._driver.make_id()
 
 
 class BankOperations(Client, Protocol):
-    """Accounts and transfers."""
+    """The methods for accounts and transfers."""
 
     async def create_account(
         self, account: str, *, initial_balance: int = 0, request_id: str | None = None, timeout_s: float | None = None
     ) -> Account:
-        """Open an account. Without a `request_id` the client makes one. The same one gets the same answer again, with `repeated`.
+        """Open an account with `initial_balance` minor units, and return it as it was opened.
+
+        The same `request_id` always gets the same answer, with `repeated` set from the second call on. Without a
+        `request_id` the client makes one.
 
         Raises:
-          AccountExists: another request opened it.
-          LimitExceeded: the sum of all opening balances would leave 64 bits (K9); the request id is used up.
+          AccountExists: another request has opened the account.
+          LimitExceeded: the sum of all opening balances would not fit in 64 bits (K9). The request id is used up.
           IdConflict: the request id was used with another account or balance.
+          OutcomeUnknown: no answer came, and the account may be open. Call again with the same request id.
         """
         return await _run(self, calls.create_account(account, initial_balance, _id(self, request_id)), timeout_s)
 
     async def get_account(
         self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
     ) -> Account:
-        """One account with its opening data. Raises AccountNotFound."""
+        """Return an account with its balance, and with when and how it was opened.
+
+        `read` and `at_least` work as in `get_balance`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+        """
         return await _run(self, calls.get_account(account, _read_mode(self, read, at_least)), timeout_s)
 
     async def get_balance(
         self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
     ) -> Balance:
-        """One balance. `at_least` asks for an index already seen, and wins over `read`. Raises AccountNotFound."""
+        """Return the balance of an account.
+
+        `read` says how fresh the answer must be, and defaults to the client's read mode. `at_least` overrides it: any
+        node may then answer once it has applied this log index, such as the `index` of an earlier result.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+        """
         return await _run(self, calls.get_balance(account, _read_mode(self, read, at_least)), timeout_s)
 
     async def list_accounts(
@@ -106,13 +128,17 @@ class BankOperations(Client, Protocol):
         timeout_s: float | None = None,
         at_index: int | None = None,
     ) -> AccountsPage:
-        """A page of at most `limit` accounts (1 to 1,000) that follow `after`; `system` includes those that begin with "@".
+        """Return a page of at most `limit` accounts (1 to 1,000) whose ids follow `after`, in byte order.
 
-        With `at_index` it has them as they were right after that log index. So for a list of one moment, pass the `index`
-        of the first page as the `at_index` of all others, and `next_after` as `after`. `iter_accounts` does this by itself.
+        With `system`, the page includes the accounts whose ids begin with "@".
+
+        With `at_index`, it shows the accounts as they were right after that log index. To list all accounts as of one
+        moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as the
+        next `after`. `iter_accounts` does this for you.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node cannot look back ("PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node is too old to look back
+            (reason "PROGRAM_TOO_OLD").
         """
         mode = _read_mode(self, read, None)
         if at_index is not None:
@@ -131,14 +157,26 @@ class BankOperations(Client, Protocol):
         timeout_s: float | None = None,
         **conditions: Unpack[Conditions],
     ) -> TransfersPage:
-        """A page of at most `limit` recorded transfers (1 to 1,000), of one account or of all, the oldest first.
+        """Return a page of at most `limit` recorded transfers (1 to 1,000), of one account or of all.
 
-        For the next page pass the page's `next_page_token`, and the same conditions. It shows nothing that was recorded after the first page.
-        `iter_transfers` does this by itself. The first page is linearizable unless `read` or `at_least` is given here, as `get_transfer_status`.
+        For the next page, pass this page's `next_page_token` and the same conditions. Later pages show nothing that was
+        recorded after the first one was read. `iter_transfers` does this for you.
 
-        The first question about an account after a start of the node may take some seconds for each million transfers: give it a larger `timeout_s`.
+        The conditions are keyword arguments. A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
 
-        Raises AccountNotFound.
+        - `since` selects transfers recorded at this time or later, and `until` those recorded before this time.
+        - `until_index` selects transfers recorded up to this log index.
+        - `statuses` selects transfers with one of these statuses.
+        - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
+        - `newest_first` reverses the order. By default the oldest transfer comes first.
+        - `read` and `at_least` work as in `get_balance`. Without them the first page is linearizable, whatever the
+          client's read mode is.
+
+        After a node has started, its first query about an account may take some seconds for each million transfers.
+        Give it a larger `timeout_s`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
         """
         query, mode = _history_query(account, limit, conditions)
         return await _run(self, calls.list_transfers(query, page_token, mode), timeout_s)
@@ -152,12 +190,15 @@ class BankOperations(Client, Protocol):
         read: ReadMode | None = None,
         timeout_s: float | None = None,
     ) -> Balance:
-        """What an account held right before a time, or right after a log index. Linearizable and slow as `list_transfers`.
+        """Return the balance that an account had right before `time`, or right after the log index `index`.
 
-        If the time has not come yet by this machine's clock, the result is the balance now, and is `provisional`.
+        Give exactly one of the two. If the time is in the future by this machine's clock, the result is the present
+        balance, and is marked `provisional`.
+
+        The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
 
         Raises:
-          AccountNotFound: there was no such account yet.
+          AccountNotFound: the account did not exist then.
           BankError: the log has not reached `index` (reason "NOT_APPLIED").
         """
         if (time is None) is (index is None):
@@ -183,13 +224,17 @@ class BankOperations(Client, Protocol):
         read: ReadMode | None = None,
         timeout_s: float | None = None,
     ) -> ChangesPage:
-        """A page of at most `limit` changes (1 to 1,000) in log order: opened accounts and decided transfers, of one account or of all.
+        """Return a page of at most `limit` changes (1 to 1,000) in log order, of one account or of all.
 
-        `after`: the position of a change or of a page, or a log index. 0 is before the first change. Without it the page is empty, and has
-        the latest position. If there is no change yet, the node waits for one, for `wait_s` and at most 30 seconds; `timeout_s` does not include
-        that. `watch_pages` asks for page after page.
+        A change is an opened account or a decided transfer. The page begins after `after`, which is the `position` of a
+        change or of a page, or a log index. 0 is before the first change. Without `after`, the page is empty and has
+        the latest position.
 
-        Raises AccountNotFound.
+        If there is no change yet, the node waits for one for `wait_s` seconds, but at most 30. This wait is added to
+        `timeout_s`. `watch_pages` asks for page after page for you.
+
+        Raises:
+          AccountNotFound: the account does not exist.
         """
         call = calls.list_changes(account, after, limit, wait_s, _read_mode(self, read, None))
         return await _run(self, call, self._options.limit_s(timeout_s) + wait_s)
@@ -205,11 +250,18 @@ class BankOperations(Client, Protocol):
         memo: str = "",
         reference: str = "",
     ) -> Transfer:
-        """Move money, once, however often it is sent. `memo` and `reference` are texts that are kept with the transfer.
+        """Move `amount` minor units from the account `source` to `target`, and return the recorded transfer.
+
+        A transfer takes effect at most once, however often its `tx_id` is sent. Without a `tx_id` the client makes one,
+        and keeps it over its own retries. `memo` and `reference` are texts that are stored with the transfer.
 
         Raises:
-          InsufficientFunds, InvalidAccount, LimitExceeded: the ledger refused, and the id is used up.
-          IdConflict: the id is recorded with other fields; that first outcome stands.
+          InsufficientFunds: the source has too little. The id is used up.
+          InvalidAccount: one of the accounts does not exist. The id is used up.
+          LimitExceeded: a balance would not fit in 64 bits. The id is used up.
+          IdConflict: the id is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Send the transfer again with the same id, which
+            is in the error's `tx_id`.
         """
         row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo=memo, reference=reference)
         transfer = await self._driver.run_transfer(row, self._options.limit_s(timeout_s))
@@ -228,7 +280,11 @@ class BankOperations(Client, Protocol):
         memo: str = "",
         reference: str = "",
     ) -> Transfer:
-        """As `transfer`, but what would be raised is in `Transfer.error`. Only InvalidArgument is raised."""
+        """Move money as `transfer` does, but return a failure in `Transfer.error` instead of raising it.
+
+        Raises:
+          InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
+        """
         row = calls.transfer_row(source, target, amount, _id(self, tx_id), memo=memo, reference=reference)
         return await self._driver.run_transfer(row, self._options.limit_s(timeout_s))
 
@@ -242,16 +298,18 @@ class BankOperations(Client, Protocol):
         memo: str = "",
         reference: str = "",
     ) -> Transfer:
-        """Return the money of the transfer with the id `original`, or `amount` of it, to the account that paid.
+        """Pay back the transfer with the id `original`, in whole or in part, and return the reversal.
 
-        This is a transfer of its own, with the id `tx_id`. Without `amount` it returns all that is left.
+        The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
+        that has not been paid back yet.
 
         Raises:
-          InvalidReversal: less is left, because other reversals were made, or the original moved no money, or it has
-            100 reversals already, which is the limit (K20).
+          InvalidReversal: less than `amount` is left after other reversals, the original moved no money or is a
+            reversal itself, or it has 100 reversals already, which is the limit (K20).
           InsufficientFunds: the account that was paid has too little.
-          AccountNotFound: there is no such transfer.
-          IdConflict: as `transfer`.
+          AccountNotFound: no transfer has the id `original`.
+          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
         ends_s = self._driver.now() + self._options.limit_s(timeout_s)
         first = await _run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
@@ -268,10 +326,12 @@ class BankOperations(Client, Protocol):
     async def get_transfer_status(
         self, tx_id: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
     ) -> Transfer | None:
-        """The recorded transfer; None means not committed as of now.
+        """Return the transfer that is recorded under `tx_id`, or None if none is committed so far.
 
-        Linearizable unless `read` or `at_least` is given here, whatever the client's own `read`: a node that lags behind would
-        answer None for a payment that took effect, and a program that relies on it would pay twice.
+        A refused transfer is returned, too, with its refusal in `error`.
+
+        The read is linearizable unless `read` or `at_least` is given, whatever the client's read mode is. A node that
+        lags behind would answer None for a payment that took effect, and a program that relied on that would pay twice.
         """
         try:
             return await _run(
@@ -283,14 +343,15 @@ class BankOperations(Client, Protocol):
     async def transfer_many(
         self, transfers: Iterable[TransferRequest], *, batch_size: int = BATCH_SIZE, timeout_s: float | None = None
     ) -> list[Transfer]:
-        """Move money many times; one result per row, in order, its failure in `Transfer.error`.
+        """Make many transfers, and return one result for each, in order. A failure is in its `Transfer.error`.
 
-        Rows travel in requests of `batch_size`, several at a time; `timeout_s` is for each request.
-        Rows of one request take effect in order; a retried request may come after a later one.
+        The transfers travel in requests of `batch_size`, several requests at a time. Each request has `timeout_s`
+        seconds. The transfers of one request take effect in order, but a retried request may come after a later one.
 
         Raises:
-          InvalidArgument: a row is invalid, its number from 0 in `metadata["row"]`. Nothing was sent if `transfers` is a
-            sequence. The rows of an iterator are checked request by request, and earlier ones may have been sent.
+          InvalidArgument: a transfer is invalid. `metadata["row"]` is its number, counted from 0. If `transfers` is a
+            sequence, nothing was sent. An iterator is checked request by request, so earlier transfers may have been
+            sent.
         """
         batches = calls.batches(transfers, batch_size, self._driver.make_ids)
         return await self._driver.run_batches(batches, self._options.limit_s(timeout_s))
@@ -306,7 +367,7 @@ def begin_watch(
     duration_s: float | None,
     on_error: OnError | None,
 ) -> Watch:
-    """What both clients do first in `watch_pages`."""
+    """Make the `Watch` for a call of either client's `watch` or `watch_pages`."""
     ends_at = driver.now() + (inf if duration_s is None else seconds("duration_s", duration_s))
     mode, limit_s = _read_mode(client, read, None), client._options.limit_s(timeout_s)
     return Watch(driver, after, account, mode, limit_s, ends_at, on_error)

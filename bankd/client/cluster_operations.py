@@ -1,11 +1,11 @@
-"""What operators call, written once for both clients (bank_operations.py).
+"""Define the methods for operators, once for both clients (see bank_operations.py).
 
-A change of the members takes long, and a node answers soon, with how far it is. So the client asks again until it is done
-(core/replica/membership_changes.py). The next question may go to another leader, and a change that was interrupted half way continues when it
-is asked for again.
+A membership change takes long, but a node soon answers with its progress. So the client asks again until the change is
+done (core/replica/membership_changes.py). The next request may go to another leader, and an interrupted change
+continues when it is requested again.
 
-A node that lost its disk comes back under its old name in two steps: the old member is removed, and the node is added with its new
-disk. It may be started only after the first step, so the client waits for it.
+A node that lost its disk comes back under its old name in two steps: the old member is removed, and the node is added
+with its new disk. The node may be started only after the first step, so the client waits for it.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -33,9 +33,9 @@ from bankd.wire.refusal_codec import to_error
 
 T = TypeVar("T")
 
-STEP_S: Final = 5.0  # of one question about a change: so long no leader may be found, or the node that is to be added
-CALL_S_MIN: Final = 0.001  # with less left there is no time to ask: a clock may not even move by it
-LAST_CALL_S_MIN: Final = 0.1  # what the second call of two has when the first one used up the time
+STEP_S: Final = 5.0  # the timeout of one request of a change; it covers finding the leader and the new node
+CALL_S_MIN: Final = 0.001  # with less time left no request is sent, since a clock may not even move by this much
+LAST_CALL_S_MIN: Final = 0.1  # the timeout of the second of two calls, if the first has used up the time
 
 Watch = Callable[[MembershipReport], object]
 Answers = list[tuple[str, NodeStatus | BankError]]
@@ -50,25 +50,28 @@ class Step:
 
 
 class ClusterOperations(Client, Protocol):
-    """Nodes and members. Calls with an `endpoint` go to exactly that node, over a connection of their own."""
+    """The methods for nodes and members."""
 
     async def node_status(self, endpoint: str | None = None, *, timeout_s: float | None = None) -> NodeStatus:
-        """One node's own view; without `endpoint`, that of the node that serves this client."""
+        """Return one node's own view: that of the node at `endpoint`, or of the node that serves this client."""
         return await _run(self, calls.node_status(), endpoint, timeout_s)
 
     async def members(self, endpoint: str | None = None, *, timeout_s: float | None = None) -> MeshStatus:
-        """All nodes that one node knows by gossip, also those that wait to be added and those that are gone."""
+        """Return all nodes that one node knows by gossip, including those that wait to be added or are gone."""
         return await _run(self, calls.members(), endpoint, timeout_s)
 
     async def digest(self, index: int, *, endpoint: str | None = None, timeout_s: float | None = None) -> DigestReport:
-        """The state digest right after `index`; waits until the node has applied it. 0: as far as it has applied."""
+        """Return a node's digest of its state right after the log index `index`.
+
+        This waits until the node has applied that index. The index 0 means the last one that it has applied.
+        """
         return await _run(self, calls.digest(index), endpoint, timeout_s)
 
     async def transfer_leader(self, target: str | None = None, *, timeout_s: float | None = None) -> LeadershipMoved:
-        """Transfer leadership to the voter `target`, or to the most up-to-date one; answers when it leads.
+        """Transfer leadership to the voter `target`, or to the most up-to-date one, and return once it leads.
 
         Raises:
-          OutcomeUnknown: the connection broke meanwhile; `node_status` says who leads.
+          OutcomeUnknown: the answer was lost. `node_status` says who leads.
         """
         return await _run(self, calls.transfer_leader(target), None, timeout_s)
 
@@ -82,16 +85,21 @@ class ClusterOperations(Client, Protocol):
         watch: Watch | None = None,
         timeout_s: float | None = None,
     ) -> MembershipReport:
-        """Make a running node a member: it learns the log, and votes once it has caught up. A `learner` never votes.
+        """Make a running node a member, and return the final report.
 
-        `address`: where the others reach it, if that is not the address that it gives itself. `watch` is called with the progress,
-        twice a second. With `dry_run` nothing is changed, and the report says who would be members.
+        The node first copies the log, and votes once it has caught up. With `learner` it never votes. `address` is
+        where the other nodes reach it, if that differs from the address that it announces.
 
-        Give it time: a large state is copied for minutes. If the time is over before it is done, nothing is lost: ask again.
+        `watch` is called with the progress, twice a second. With `dry_run` nothing is changed, and the report says who
+        the members would be.
+
+        Copying a large state takes minutes, so give this a large `timeout_s`. If the time runs out, nothing is lost:
+        call again, and the change continues.
 
         Raises:
-          OutcomeUnknown: the time was over first.
-          BankError: it is refused; `reason` says why, such as "NODE_NOT_SEEN", "QUORUM_WOULD_BE_LOST", "CHANGE_IN_PROGRESS".
+          OutcomeUnknown: the time ran out before the change was finished (reason "CHANGE_UNDER_WAY").
+          BankError: the change is refused. `reason` says why, such as "NODE_NOT_SEEN", "QUORUM_WOULD_BE_LOST" or
+            "CHANGE_IN_PROGRESS".
         """
         steps = [Step(add=(Newcomer(NodeId(node), address, learner),))]
         return await _change_members(self, steps, dry_run, watch, timeout_s)
@@ -99,14 +107,20 @@ class ClusterOperations(Client, Protocol):
     async def promote(
         self, node: str, *, watch: Watch | None = None, timeout_s: float | None = None
     ) -> MembershipReport:
-        """Let a learner vote, once it has caught up. As `add_node` without an address. A node that is a learner by its own
-        configuration stays among the report's `learners`."""
+        """Make a learner a voter once it has caught up, and return the final report.
+
+        A node that is a learner by its own configuration stays among the report's `learners`. The arguments and errors
+        are those of `add_node`.
+        """
         return await _change_members(self, [Step(add=(Newcomer(NodeId(node)),))], False, watch, timeout_s)
 
     async def remove_node(
         self, node: str, *, dry_run: bool = False, watch: Watch | None = None, timeout_s: float | None = None
     ) -> MembershipReport:
-        """Remove a member, which ends when it learns of it. Raises as `add_node`."""
+        """Remove a member, and return the final report.
+
+        The node stops when it learns of its removal. The arguments and errors are those of `add_node`.
+        """
         return await _change_members(self, [Step(remove=(NodeId(node),))], dry_run, watch, timeout_s)
 
     async def replace_node(
@@ -119,10 +133,12 @@ class ClusterOperations(Client, Protocol):
         watch: Watch | None = None,
         timeout_s: float | None = None,
     ) -> MembershipReport:
-        """Let `new` vote in the place of `old`, in one step, once it has caught up. Raises as `add_node`.
+        """Replace the voter `old` with the node `new` once that has caught up, and return the final report.
 
-        With the same name twice, the node comes back with another disk: the old member is removed, and the node is added as soon
-        as it runs.
+        Both changes happen in one step. The other arguments and the errors are those of `add_node`.
+
+        If both names are the same, the node comes back with another disk: the old member is removed, and the node is
+        added as soon as it runs.
         """
         add, remove = (Newcomer(NodeId(new), address),), (NodeId(old),)
         steps = [Step(add, remove)]
@@ -132,28 +148,28 @@ class ClusterOperations(Client, Protocol):
         return await _change_members(self, steps, dry_run, watch, timeout_s)
 
     async def upgrade(self, *, timeout_s: float | None = None) -> ClusterVersion:
-        """Raise the cluster version to the newest one that the nodes read, so that they use the formats that it brings.
+        """Raise the cluster version to the newest one that all nodes support, and return it.
 
-        Until then every node can go back to its former program; after it, none can. It may be called again: the answer is then the
-        version that the cluster has.
+        The nodes then use the formats of that version. Before the upgrade every node can go back to its former program,
+        and after it none can. Calling this again returns the version that the cluster has.
 
         Raises:
-          BankError: nothing was changed; `reason` is "PROGRAM_TOO_OLD" or "MEMBER_NOT_CONNECTED", and `metadata["nodes"]` names the
-            nodes, or "CHANGE_IN_PROGRESS".
+          BankError: nothing was changed. `reason` is "CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD" or "MEMBER_NOT_CONNECTED".
+            With the last two, `metadata["nodes"]` names the nodes.
         """
         return await _run(self, calls.upgrade(), None, timeout_s)
 
     async def snapshot(
         self, endpoint: str | None = None, *, at_least: int | None = None, timeout_s: float | None = None
     ) -> SnapshotTaken:
-        """Let one node, whatever its role, take a snapshot; answers when it is durable.
+        """Make one node, of any role, take a snapshot, and return its description once it is durable.
 
-        The snapshot holds everything that was acknowledged before the call: a linearizable read says up to which index that is.
-        With `at_least` it covers that index instead, without asking a quorum; 0: what the node has applied, which right after an
-        election may lack the last acknowledged writes.
+        The snapshot holds everything that was acknowledged before the call, which a linearizable read finds out. With
+        `at_least` it covers that log index instead, and needs no quorum. `at_least=0` takes what the node has applied,
+        which may lack the last acknowledged writes right after an election.
 
-        If the node's last snapshot covers it, that one is the answer. Give it time: a million transfers take seconds. If the call
-        ends first, the node continues; ask again with the same `at_least`.
+        If the node's last snapshot covers the index, that one is returned. A million transfers take seconds, so give
+        this a large `timeout_s`. If the time runs out, the node continues: call again with the same `at_least`.
         """
         limit_s = self._options.limit_s(timeout_s)
         if at_least is None:
@@ -172,14 +188,16 @@ class ClusterOperations(Client, Protocol):
         end: int | None = None,
         timeout_s: float | None = None,
     ) -> None:
-        """Read the file of a snapshot from the node at `endpoint`, in order, from `offset` on, and pass it to `write`. It stops after the part that
-        has the byte before `end`, if that is given.
+        """Read the file of a snapshot from the node at `endpoint`, and pass it to `write` part by part, in order.
 
-        `timeout_s` is for each part of 1 MiB or less. Within it the client connects again after a lost connection, also to a node
-        that was restarted, and reads on. The bytes are not verified.
+        Reading begins at the byte `offset`. If `end` is given, it stops after the part that holds the byte before
+        `end`. The bytes are not verified. The async client awaits `write`.
+
+        A part has at most 1 MiB, and each has `timeout_s` seconds. Within that time the client reconnects after a lost
+        connection or a restart of the node, and reads on.
 
         Raises:
-          SnapshotNotFound: the node no longer has that very file; take another snapshot.
+          SnapshotNotFound: the node no longer has this very file. Take another snapshot.
         """
         limit_s = self._options.limit_s(timeout_s)
         async with self._driver.pinned_to(endpoint, self._options.retry) as driver:
@@ -189,11 +207,11 @@ class ClusterOperations(Client, Protocol):
                 offset += len(part.data)
 
     async def statuses(self, *, timeout_s: float | None = None) -> list[tuple[str, NodeStatus | BankError]]:
-        """Every known member's address with its own view, or with the error that it gave. All are asked in parallel.
+        """Ask all members in parallel, and return each one's address with its own view, or with its error.
 
-        The members are those that the serving node names. If it knows no leader, or none answers within half the time, the
-        endpoints that the client knows are asked as well. A member that answers at an endpoint given to the client, and not at its
-        own address, is listed with that endpoint.
+        The members are those that the serving node names. If it knows no leader, or if no node answers within half the
+        time, the endpoints that the client knows are asked as well. A member that answers at an endpoint given to the
+        client, but not at its own address, is listed with that endpoint.
         """
         return await _statuses(self, self._options.limit_s(timeout_s))
 
@@ -231,7 +249,7 @@ async def _ask_each(client: Client, addresses: Sequence[str], limit_s: float) ->
 async def _change_members(
     client: Client, steps: Sequence[Step], dry_run: bool, watch: Watch | None, timeout_s: float | None
 ) -> MembershipReport:
-    """Take one step after the other; a dry run tries the first alone."""
+    """Take the steps in order, and return the last report. A dry run tries only the first step."""
     give_up_at = client._driver.now() + client._options.limit_s(timeout_s)
     report: MembershipReport | None = None
     for step in steps[:1] if dry_run else steps:
@@ -243,12 +261,12 @@ async def _change_members(
 async def _take_step(
     client: Client, step: Step, report: MembershipReport | None, dry_run: bool, watch: Watch, give_up_at: float
 ) -> MembershipReport:
-    """Ask until the step is done. `report` is the last one of the step before.
+    """Repeat the request until the step is done. `report` is the last report of the step before.
 
-    If the node was removed in the step before, and is not back yet, `watch` gets a report in which it is `awaited`, with a
-    `last_index` of 0.
+    If that step removed the node and it is not back yet, `watch` gets a report in which the node is `awaited`, and
+    `last_index` is 0.
     """
-    absent: BankError | None = None  # the last answer, if it was that
+    absent: BankError | None = None  # the last answer, if it said that the node is not back yet
     while True:
         left_s = give_up_at - client._driver.now()
         if left_s < CALL_S_MIN:
@@ -280,8 +298,10 @@ async def _run(client: Client, call: Call[T], endpoint: str | None, timeout_s: f
 
 
 def is_member_with_its_disk(node: str, answers: Answers) -> bool:
-    """Whether the node runs with the data directory with which it is a member: then a change that was interrupted half way must not
-    remove it again."""
+    """Return whether the node runs on the data directory with which it is a member.
+
+    If so, resuming an interrupted replacement must not remove the node again.
+    """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     leader = max((status for status in statuses if status.role == "leader"), key=lambda one: one.term, default=None)
     known = {one.identity for one in leader.members if one.node_id == node} if leader is not None else set()
@@ -289,15 +309,18 @@ def is_member_with_its_disk(node: str, answers: Answers) -> bool:
 
 
 def member_addresses(statuses: Iterable[object], known: Iterable[str] = ()) -> tuple[str, ...]:
-    """Where the members listen, as far as these nodes know, in the order of their ids; then the `known` addresses."""
+    """Return the addresses of the members that these statuses name, ordered by node id, and then the `known` ones."""
     members = [member for status in statuses if isinstance(status, NodeStatus) for member in status.members]
     named = sorted((member.node_id, member.address) for member in members if member.address)
     return tuple(dict.fromkeys([*(address for _, address in named), *known]))
 
 
 def one_answer_each(answers: Answers, addresses: Iterable[str]) -> Answers:
-    """The answers of the members at `addresses`. A member that is silent at its own address, but answered at another one
-    (from outside a container network: at a published port), is listed with that one."""
+    """Return one answer for each of the members at `addresses`.
+
+    A member that is silent at its own address but answered at another one is listed with that one. This happens outside
+    a container network, where only published ports can be reached.
+    """
     answer_at = dict(answers)
     statuses = [(address, answer) for address, answer in answers if isinstance(answer, NodeStatus)]
     node_at = {member.address: member.node_id for _, status in statuses for member in status.members}

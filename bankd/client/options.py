@@ -1,4 +1,4 @@
-"""What a client is made with: its options, checked once, also from a URL such as bank://host:port,host:port/cluster?timeout=2s."""
+"""Check the options of a client, and read them from a URL such as bank://host:port,host:port/cluster?timeout=2s."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def _load_credentials(options: "ClientOptions") -> "Credentials | None":
-    """Return None for a client that speaks plain text. Raises ValueError: a file is missing, or cannot be used."""
+    """Load the files for TLS, or return None for plain text. Raises ValueError if one is missing or unusable."""
     ca, certificate, key = options.ca, options.certificate, options.key
     if ca is None:
         if certificate is not None or key is not None:
@@ -55,12 +55,12 @@ def _read_mode(read: ReadMode) -> ReadMode:
 
 
 def parse_endpoints(endpoints: str | Sequence[str]) -> tuple[str, ...]:
-    """Addresses as host:port in the order given, each once.
+    """Return the addresses as host:port, in the given order and without duplicates.
 
-    Takes one address, several with commas between, or a sequence; a missing port means 7401.
+    `endpoints` is one address, several separated by commas, or a sequence. A missing port means 7401.
 
     Raises:
-      ValueError: there is none, or one is invalid.
+      ValueError: there is no address, or one is invalid.
     """
     texts = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     addresses = tuple(dict.fromkeys(join_address(*split_address(text.strip())) for text in texts))
@@ -70,18 +70,19 @@ def parse_endpoints(endpoints: str | Sequence[str]) -> tuple[str, ...]:
 
 
 def split_address(text: str) -> tuple[str, int]:
-    """Host and port of "host", "host:port", "[v6]" or "[v6]:port". Raises ValueError."""
+    """Return the host and the port of "host", "host:port", "[v6]" or "[v6]:port". Raises ValueError."""
     return address.split_address(text, DEFAULT_PORT)
 
 
 @attrs.frozen
 class ClientOptions:
-    """The keywords of both clients, checked, and what a client adds when it makes another one.
+    """The checked arguments of both clients, and what a client adds when it makes another one.
 
-    `follow_leader` is off for a client that must speak to exactly the node it was given. `cluster_id` 0: of the
-    cluster whose node answers first.
+    `follow_leader` is false for a client that must speak only to the node that it was given. If `cluster_id` is 0, the
+    client accepts the cluster whose node answers first.
 
-    Raises ValueError for an invalid endpoint, limit or certificate.
+    Raises:
+      ValueError: an endpoint, a limit or a certificate is invalid.
     """
 
     endpoints: tuple[str, ...] = attrs.field(converter=parse_endpoints)
@@ -103,13 +104,13 @@ class ClientOptions:
             raise ValueError("a token is sent only with TLS, or to this machine: give ca, the CA of the cluster")
 
     def limit_s(self, timeout_s: float | None) -> float:
-        """The time that a call has: its own, or the client's."""
+        """Return the timeout of a call: its own if it has one, and otherwise the client's."""
         return self.timeout_s if timeout_s is None else _time_limit(timeout_s)
 
     def pinned_to(
         self, address: str, cluster_id: ClusterId = ClusterId(0), retry: RetryPolicy = ONE_TRY
     ) -> "ClientOptions":
-        """The same, for exactly the node at `address`. Without `retry`, if it cannot be reached, that is the answer."""
+        """Return these options for a client that speaks only to the node at `address`. By default it tries once."""
         return attrs.evolve(self, endpoints=address, retry=retry, follow_leader=False, cluster_id=cluster_id)
 
 
@@ -119,21 +120,21 @@ SCHEME: Final = "bank"
 
 
 def parse_url(url: str, **overrides: object) -> dict[str, Any]:
-    """The keyword arguments that the URL stands for; `overrides` win.
+    """Return the keyword arguments that the URL stands for. `overrides` win over the URL.
 
     Raises:
-      ValueError: another scheme, no host, or a setting that is unknown or invalid.
+      ValueError: the URL has another scheme, no host, a user name, or an unknown or invalid setting.
     """
     from urllib.parse import parse_qsl, unquote  # most programs do without it
 
-    # urllib knows URLs of one host: of several in brackets it takes only the first.
+    # urllib expects one host. Given several IPv6 addresses in brackets, it would take only the first.
     parts = re.fullmatch(rf"(?i:{SCHEME})://([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#.*)?", url.strip())
     if parts is None:
         raise ValueError(f"{url!r} does not begin with {SCHEME}://")
     hosts, path, query = parts.groups("")
     if not hosts:
         raise ValueError(f"{url!r} names no host")
-    if "@" in hosts:  # not shown: it may be a password
+    if "@" in hosts:  # the message leaves the URL out, since it may hold a password
         raise ValueError(f"a {SCHEME}:// URL has no user name or password (leave out what stands before the @)")
     settings: dict[str, object] = {"endpoints": unquote(hosts)}
     if cluster := unquote(path).strip("/"):

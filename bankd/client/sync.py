@@ -1,6 +1,6 @@
-"""The blocking client: plain sockets, no event loop, no async library.
+"""Offer the blocking client, which uses plain sockets and needs no event loop or async library.
 
-The methods are written in bank_operations.py and cluster_operations.py.
+Most methods are defined in bank_operations.py and cluster_operations.py.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -28,20 +28,33 @@ from bankd.types import LINEARIZABLE, ReadMode
 
 
 class SyncBankClient:
-    """A client of one cluster. Connects at the first call; use it in a `with` block.
+    """A blocking client of one cluster. It connects at the first call. Use it in a `with` block, or call `close`.
 
-    `endpoints`: host:port, several with commas or in a sequence; any node will do, the client finds
-    the leader. `cluster`: refuse to speak to a cluster of another name. `timeout_s` covers all that a call waits for,
-    from looking up a name to the last try, and can be given for each.
+    Ids are str or UUID, and amounts are whole numbers of minor units. An argument of the wrong type raises TypeError.
+    Besides the errors that a method names, every call can raise these kinds of `BankError`:
 
-    `ca`: a PEM file with the CA of the cluster; then the client speaks TLS. `certificate` and `key`, or a `token`, say who the client is.
+    - `InvalidArgument`: the request is invalid whatever the ledger holds, and had no effect.
+    - `Unavailable`, `Overloaded` or `DeadlineExceeded`: the call certainly had no effect.
+    - `NotAllowed`: the client is not authenticated, or may not make this call.
+    - `OutcomeUnknown`, only for writes: the write was sent, but no answer came. Ask `get_transfer_status`, or send it
+      again with the same id.
 
-    Ids are str or UUID, amounts whole numbers of minor units. Every call raises a `BankError`: `InvalidArgument` (nothing was
-    sent), `Unavailable` or `DeadlineExceeded` (certainly no effect), and for writes `OutcomeUnknown` (sent, and the answer never
-    came: ask `get_transfer_status`, or send again with the same id). An argument of a wrong type is a TypeError.
+    Threads may share a client, and their calls then wait for each other. Forked processes may share it, too (gunicorn
+    --preload, celery, multiprocessing), and each gets its own connection.
 
-    Threads may share a client; their calls wait for each other. So may processes that were forked (gunicorn --preload, celery,
-    multiprocessing): each has its own connection.
+    Args:
+      endpoints: one host:port, or several, separated by commas or in a sequence. Any node will do, because the client
+        finds the leader.
+      cluster: the name of the cluster. The client refuses a cluster with another name.
+      timeout_s: the default time limit of a call in seconds, from looking up a name to the last try. Each method takes
+        a `timeout_s` of its own.
+      retry: how often a call is tried, and how long the client waits between the tries.
+      read: the default read mode, which says how fresh an answer must be.
+      max_in_flight: how many requests may wait for their answers at the same time.
+      ca: a PEM file with the CA of the cluster. With it the client speaks TLS.
+      certificate: a PEM file with the certificate that says who the client is.
+      key: a PEM file with the private key of that certificate.
+      token: a token that says who the client is. It is sent only over TLS, or to this machine.
     """
 
     def __init__(
@@ -58,7 +71,7 @@ class SyncBankClient:
         key: FilePath | None = None,
         token: str = "",
     ) -> None:
-        """Raises ValueError for an invalid endpoint, limit or certificate. Nothing is connected yet."""
+        """Check the arguments, without connecting. Raises ValueError for an invalid endpoint, limit or certificate."""
         options = ClientOptions(endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token)
         self._driver = SyncDriver(options)
         self._options = options
@@ -66,7 +79,14 @@ class SyncBankClient:
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:
-        """A client from "bank://h1:7401,h2:7401/main?timeout=2s"; keywords win over the URL. Raises ValueError."""
+        """Make a client from a URL such as "bank://h1:7401,h2:7401/main?timeout=2s".
+
+        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate` and
+        `key`. Keyword arguments are passed to the constructor, and win over the URL.
+
+        Raises:
+          ValueError: the URL or one of its settings is invalid.
+        """
         return cls(**parse_url(url, **overrides))
 
     def __enter__(self) -> Self:
@@ -79,7 +99,10 @@ class SyncBankClient:
         self.close()
 
     def close(self) -> None:
-        """Close the connections, once no other thread is in a call. A second time does nothing; `with` opens the client again."""
+        """Close the connections, once no other thread is in a call.
+
+        Closing a closed client does nothing. A `with` block opens it again.
+        """
         self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
@@ -99,10 +122,13 @@ class SyncBankClient:
     def iter_accounts(
         self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
     ) -> Iterator[Account]:
-        """All accounts that follow `after`, as they were when the first page was read. `timeout_s` is for each page.
+        """Yield all accounts whose ids follow `after`, as they were when the first page was read.
+
+        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds.
 
         Raises:
-          BankError: the bank changed between two pages, and the node's program cannot look back (reason "PROGRAM_TOO_OLD").
+          BankError: the bank changed between two pages, and the node is too old to look back (reason
+            "PROGRAM_TOO_OLD").
         """
         index = None
         while True:
@@ -117,7 +143,10 @@ class SyncBankClient:
     def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
     ) -> Iterator[Transfer]:
-        """All recorded transfers for which the conditions of `list_transfers` hold, page by page. `timeout_s` is for each page."""
+        """Yield all recorded transfers that meet the conditions, of one account or of all.
+
+        The conditions and errors are those of `list_transfers`. Each page has `timeout_s` seconds.
+        """
         token = ""
         while True:
             page = self.list_transfers(
@@ -138,15 +167,20 @@ class SyncBankClient:
         duration_s: float | None = None,
         on_error: OnError | None = None,
     ) -> Iterator[Change]:
-        """Every opened account and decided transfer in log order, of one account or of all, as they come.
+        """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
 
-        `after`: the `position` of the last change that the program has handled, or a log index; 0 is before the first change. Without it the
-        watch begins now. It has no gaps and no repeats, also over lost connections and new leaders, and has a connection of its own.
+        The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
+        log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
+        never if that is None.
 
-        It ends after `duration_s`, and never without it. If no node answers the first call within `timeout_s`, that is raised. For an account it
-        may take as long as `list_transfers`. Later the watch waits until a node answers, and passes each error to `on_error`.
+        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
 
-        Raises AccountNotFound.
+        A node must answer the first call within `timeout_s`. For one account, that call can take as long as
+        `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+          BankError: no node answered the first call in time, or trying again cannot help.
         """
         with self._driver.another() as driver:
             watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
@@ -163,10 +197,13 @@ class SyncBankClient:
         duration_s: float | None = None,
         on_error: OnError | None = None,
     ) -> Iterator[ChangesPage]:
-        """The changes of `watch`, page by page, for programs that handle many changes together or store where a quiet account was left.
+        """Yield the changes of `watch` page by page. The arguments and errors are the same.
 
-        The `position` of a page is where the next one begins. The first page comes immediately. It may be empty, and so may later ones: one comes
-        every 10 seconds, even if nothing has changed.
+        This is for programs that handle many changes together, or that store their position while an account is quiet.
+        The `position` of a page is where the next one begins.
+
+        The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
+        page may be empty.
         """
         with self._driver.another() as driver:
             watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
@@ -175,7 +212,10 @@ class SyncBankClient:
 
 
 class SyncClusterAdmin:
-    """What operators ask. Calls with an `endpoint` go to exactly that node, over a connection of their own."""
+    """The methods for operators, which a client offers as its `cluster` attribute.
+
+    A call with an `endpoint` goes only to that node, over a connection of its own.
+    """
 
     def __init__(self, driver: SyncDriver, options: ClientOptions) -> None:
         self._driver = driver

@@ -1,7 +1,7 @@
-"""Follow the changes of the bank, page by page, without a gap or a repeat.
+"""Follow the changes of the bank page by page, without gaps or repeats.
 
-The position is all that a watch has to keep, and the client has it: no node knows of a watch. So any node can answer the next question, after
-a lost connection, a failover or a restart.
+The only state of a watch is its position, and the client keeps it. No node knows of the watch. So any node can answer
+the next call after a lost connection, a failover or a restart.
 """
 
 from collections.abc import Callable
@@ -16,15 +16,19 @@ from bankd.errors import BankError
 from bankd.types import ReadMode
 
 PAGE_CHANGES_MAX: Final = 1000
-WAIT_S: Final = 10.0  # for a change, in one call: a watch of an idle bank makes so few
-RETRY_S: Final = 0.5  # after a failure that took all the time of a call
+WAIT_S: Final = 10.0  # how long one call waits for a change, so that a watch of an idle bank makes few calls
+RETRY_S: Final = 0.5  # the pause after a call has failed
 
 OnError = Callable[[BankError], object]
 
 
 @attrs.define(eq=False)
 class Watch:
-    """`after`: where the next page begins; None: at the end. `timeout_s`: how long a node may take to answer. `ends_at`: on the driver's clock."""
+    """One watch in progress.
+
+    The next page begins at `after`, where None means the present end. A node may take `timeout_s` to answer. The watch
+    ends at the time `ends_at` of the driver's clock.
+    """
 
     _driver: Driver
     after: str | int | None
@@ -36,9 +40,9 @@ class Watch:
     _has_begun: bool = False
 
     async def next_page(self) -> ChangesPage | None:
-        """Wait for changes. The page may be empty. None: the time of the watch is over.
+        """Wait for changes, and return the next page, which may be empty. Return None once the watch has ended.
 
-        Once there was a page, this tries again for as long as no node can answer, and tells `on_error`.
+        After the first page, this retries for as long as no node can answer, and passes each error to `on_error`.
 
         Raises:
           BankError: the first call failed, or trying again cannot help.

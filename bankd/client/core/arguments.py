@@ -1,7 +1,7 @@
-"""Take what Python programs pass as ids, amounts and times, or name the argument that is wrong.
+"""Convert the ids, amounts and times that programs pass, or raise an error that names the wrong argument.
 
-Numbers of other libraries (numpy) count as int, a UUID and text of a subclass (an enum's) as str. A bool or a float is no
-amount: one is a mistake, the other may have lost cents.
+Integers of other libraries, such as numpy, count as int. A UUID or a subclass of str, such as an enum, counts as str. A
+bool or a float is not an amount: the first is a mistake, and the second may have lost cents.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,12 +18,12 @@ _NS_MAX: Final = 2**64 - 1
 
 
 def text(name: str, value: object) -> str:
-    """An id, as exactly str."""
+    """Return an id or other text as a plain str. Raises TypeError."""
     if type(value) is str:
         return value
     if isinstance(value, str):
-        return str.__str__(value)  # what it holds: str() of an enum's member would be its name
-    from uuid import UUID  # a program that has one has loaded the module
+        return str.__str__(value)  # str() would return the name of an enum's member, not its value
+    from uuid import UUID  # imported late, since most programs never pass one
 
     if isinstance(value, UUID):
         return str(value)
@@ -31,7 +31,7 @@ def text(name: str, value: object) -> str:
 
 
 def whole(name: str, value: object, unit: str = "") -> int:
-    """A number without a fraction, as exactly int."""
+    """Return an integer as a plain int. Raises TypeError."""
     if type(value) is int:
         return value
     if hasattr(value, "__index__") and not isinstance(value, bool):
@@ -40,14 +40,14 @@ def whole(name: str, value: object, unit: str = "") -> int:
 
 
 def money(name: str, value: object) -> int:
-    """An amount or balance."""
+    """Return an amount or a balance as a plain int. Raises TypeError."""
     return whole(name, value, " of minor units")
 
 
 def seconds(name: str, value: object) -> float:
-    """A time limit; infinity is none."""
+    """Return a time limit as a float, where infinity means no limit. Raises TypeError or ValueError."""
     if type(value) is not float:
-        if isinstance(value, str) or not hasattr(value, "__float__"):  # numpy's text has one, too
+        if isinstance(value, str) or not hasattr(value, "__float__"):  # numpy's strings have `__float__`, too
             raise TypeError(f"{name} must be a number of seconds, not {type(value).__name__}")
         value = float(value)
     if isnan(value):
@@ -56,10 +56,15 @@ def seconds(name: str, value: object) -> float:
 
 
 def moment(name: str, value: object) -> int:
-    """A time, as nanoseconds since 1970 UTC; None is 0. A datetime must have a time zone.
+    """Return a time as nanoseconds since 1970 UTC, or 0 for None.
 
-    Nothing is recorded before 1971 or after 2554, so a datetime there is as good as the first or the last moment between.
-    A number that looks like seconds, milliseconds or microseconds is refused.
+    Nothing is recorded before 1971 or after 2554, so a datetime outside these years is replaced by the first or the
+    last possible moment.
+
+    Raises:
+      ValueError: a datetime has no time zone, or a number is out of range or looks like seconds, milliseconds or
+        microseconds.
+      TypeError: the value is neither an integer nor a datetime.
     """
     if value is None:
         return 0
@@ -70,7 +75,7 @@ def moment(name: str, value: object) -> int:
     elif (offset := value.utcoffset()) is None:
         raise ValueError(f"{name} has no time zone: give it one, as in datetime(2026, 11, 1, tzinfo=UTC)")
     else:
-        from datetime import datetime, timedelta  # a program that has one has loaded the module
+        from datetime import datetime, timedelta  # imported late, since most programs never pass one
 
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
@@ -81,7 +86,7 @@ def moment(name: str, value: object) -> int:
 
 
 def read_mode(read: ReadMode | None, at_least: int | None, default: ReadMode) -> ReadMode:
-    """The mode that a read asks for: an index already seen, or the one given, or the client's."""
+    """Return the mode of a read. `at_least` wins over `read`, and `read` wins over `default`."""
     if at_least is not None:
         if (seen := whole("at_least", at_least)) < 0:
             raise ValueError(f"at_least must be 0 or more, not {seen}")
@@ -96,7 +101,7 @@ def read_mode(read: ReadMode | None, at_least: int | None, default: ReadMode) ->
 def column(
     kind: type[T], take: Callable[[str, object], T], name: str, values: Sequence[object], first_row: int
 ) -> list[T]:
-    """One field of many transfers, nearly always of the right kind already."""
+    """Return one field of many transfers as values of the type `kind`. If any has another type, `take` converts all."""
     if {kind}.issuperset(map(type, values)):
         return values  # type: ignore[return-value]
     return [take(f"row {row}: {name}", value) for row, value in enumerate(values, first_row)]

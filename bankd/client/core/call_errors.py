@@ -1,8 +1,8 @@
-"""Name the error that a call ends with when it got no result.
+"""Choose the error of a call that ends without a result.
 
-The rule: say what is certainly true. A write of which some try may have taken effect ends in
-OutcomeUnknown, whatever else went wrong; everything else ends with the last refusal. Each
-caller gets an exception of its own.
+The error says only what is certainly true. If some try of a write may have taken effect, the write ends in
+OutcomeUnknown, unless the last refusal holds whatever earlier tries did. Every other call ends with its last refusal.
+Each caller gets an exception of its own.
 """
 
 import sys
@@ -16,7 +16,7 @@ from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refu
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error
 
-# The answer of the bank, or a refusal of the request's own content: true whatever earlier tries did.
+# These are answers of the ledger, or refusals of the request's content. They hold whatever earlier tries did.
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
 
 _ASK_AGAIN: Final = "outcome unknown, ask for its status with the same id"
@@ -26,9 +26,9 @@ ErrorFor = Callable[[RetryState, str], BankError]  # makes the error of a call, 
 
 
 def describe(error: BaseException) -> str:
-    """An error of the operating system in its own words, whatever a library wrapped around it."""
+    """Return the operating system's own words for an error, even if a library has wrapped it."""
     cause = error.__cause__ or error
-    if isinstance(cause, BaseExceptionGroup):  # one for each address of a name: the first says enough
+    if isinstance(cause, BaseExceptionGroup):  # it has an error for each address of a name, and the first is enough
         return describe(cause.exceptions[0])
     if isinstance(cause, gaierror):  # its numbers are those of name look-ups, which strerror does not know
         return str(cause.strerror).lower()
@@ -43,29 +43,29 @@ def describe(error: BaseException) -> str:
 
 
 def connection_error(address: str, why: str) -> Refusal:
-    """Why a connection failed."""
+    """Return the refusal for a connection that failed."""
     return Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", f"{address}: {why}", retryable=True)
 
 
 def tls_error(address: str, why: str) -> Refusal:
-    """Why a node and this client do not accept each other. Trying again does not help."""
+    """Return the refusal for a failure of TLS, such as a rejected certificate. Trying again does not help."""
     return Refusal(Code.UNAVAILABLE, "TLS_FAILED", f"{address}: {why}")
 
 
 def too_old(node_id: str, software: str) -> Refusal:
-    """For a call with a part that the node would ignore, or does not know at all."""
+    """Return the refusal for a call that the node does not know, or of which it would ignore a part."""
     message = f"{node_id} runs {software or 'an older program'}, which does not know all of this call; nothing was sent"
     return Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"nodes": node_id})
 
 
 def outcome_unknown(idempotency_key: str, why: str) -> OutcomeUnknown:
-    """The error of a write that was sent and never answered."""
+    """Return the error of a write that was sent and never answered."""
     metadata = {"client_tx_id": idempotency_key} if idempotency_key else {}
     return OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata))
 
 
 def final_error(refusal: Refusal) -> ErrorFor:
-    """A call that is not tried again after `refusal`."""
+    """Return a function that makes the error of a call that is not tried again after `refusal`."""
 
     def error_for(request: RetryState, idempotency_key: str) -> BankError:
         if request.outcome_unknown and refusal.code not in _DEFINITE:
@@ -76,7 +76,10 @@ def final_error(refusal: Refusal) -> ErrorFor:
 
 
 def deadline_error(request: RetryState | None, failure: Refusal | None, idempotency_key: str) -> BankError:
-    """The time ran out. `request` is None for a call that was still waiting for its turn."""
+    """Return the error of a call whose time ran out.
+
+    `request` is None if the call was still waiting for its turn. `failure` says why there is no connection, if so.
+    """
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"no answer in time: {_ASK_AGAIN}")
     if request is not None and request.refusal is not None:
@@ -88,7 +91,7 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
 
 
 def lock_timeout() -> DeadlineExceeded:
-    """Threads share the client, and the time of one ran out while another was in a call."""
+    """Return the error of a thread whose time ran out while another thread was using the client."""
     message = (
         "another thread's call on this client took all the time; nothing was sent (give each thread its own client)"
     )
@@ -96,12 +99,12 @@ def lock_timeout() -> DeadlineExceeded:
 
 
 def unreachable(failure: Refusal | None) -> Refusal:
-    """Why no node could be reached."""
+    """Return the refusal that says why no node could be reached."""
     return failure or Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "no endpoint could be reached", retryable=True)
 
 
 def closed_error(request: RetryState | None, idempotency_key: str) -> BankError:
-    """The client was closed while the call waited, or before."""
+    """Return the error of a call on a client that was closed, before the call or during it."""
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"the client was closed: {_ASK_AGAIN}")
     return Unavailable(Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the client is closed"))

@@ -1,23 +1,25 @@
-"""The core of both clients: every decision about calls, and no I/O.
+"""Make every decision about the calls of both clients, without any I/O.
 
-A driver owns the sockets and the clock. It reports to the core what happened (a call was made, a connection was made, bytes came, time passed),
-and then does what the core asks for:
+A driver owns the sockets and the clock. It reports to the core what happened: a call was made, a connection was made,
+bytes arrived, or time passed. Then it does what the core asks for:
 
     finished          callers to wake; their results are in place
     take_actions      connections to open and to close
     bytes_to_send     what to write to a connection
     wake_at           when to call `handle_timers`
 
-The way of a call
-1. It waits for a place (`max_in_flight`), then for a connection. Single transfers of many callers share requests (transfers.py).
-2. It is sent with its own number. The answer with that number ends it.
-3. After a refusal or a lost connection it goes back to the queue, and is sent again with the same ids: immediately to the
-   node that the refusal names as leader, and after the first lost connection, else after a backoff. Callers that have
-   stopped waiting are left out. A shared request is split if its transfers might not be refused alone (coalescer.py).
+The life of a call
+1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. Single transfers of many
+   callers share requests (coalescer.py).
+2. It is sent with a number of its own. The answer with that number ends it.
+3. After a refusal or a lost connection it is sent again with the same ids. That happens immediately if the refusal
+   names a leader or if the first try lost its connection, and otherwise after a backoff. Callers that have stopped
+   waiting are left out. A shared request is split if its transfers might not be refused alone (coalescer.py).
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
-Invariant: a request in progress is in exactly one place: the queue, or the calls of one connection.
-Limits: `max_in_flight` calls are in progress; further ones wait in `_backlog`.
+Invariant: a request in progress is in exactly one place, either the queue or the calls of one connection.
+
+Limits: at most `max_in_flight` calls are in progress. Further ones wait in `_backlog`.
 """
 
 from collections import deque
@@ -57,13 +59,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped waiting")  # for its span
+CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped waiting")  # recorded in the span
 
 
 class ClientCore:
-    """One client's calls and connections. Time is seconds of any clock that never steps back.
+    """The calls and connections of one client.
 
-    `random_bytes(n)` gives n unpredictable bytes.
+    Times are seconds of any clock that never steps back. `random_bytes(n)` returns n unpredictable bytes.
     """
 
     def __init__(self, options: ClientOptions, *, random_bytes: Callable[[int], bytes]) -> None:
@@ -78,7 +80,7 @@ class ClientCore:
         self._queue: list[Request] = []
         self._backlog: deque[Request | TransferRow] = deque()
         self._last_call_id = 0
-        self._has_cancelled = False  # calls whose requests are not forgotten yet
+        self._has_cancelled = False  # some calls were cancelled, and their requests are not dropped yet
         self.closed = False
 
     @property
@@ -87,22 +89,22 @@ class ClientCore:
 
     @property
     def cluster_id(self) -> ClusterId:
-        """Of the cluster whose node answered first; 0 before."""
+        """The id of the cluster whose node answered first, or 0 until one has."""
         return self._connector.cluster_id
 
     @property
     def current_address(self) -> str:
-        """Of the node that gets new calls; empty while there is none."""
+        """The address of the node that gets new calls, or "" while there is none."""
         return "" if self._connector.current is None else self._connector.current.address
 
     @property
     def connections(self) -> list[Connection]:
-        """All that are not closed."""
+        """All connections that are not closed."""
         return list(self._connector.connections)
 
     @property
     def has_lone_caller(self) -> bool:
-        """Whether more calls are unlikely to come within a moment."""
+        """Whether exactly one call is in progress, so that more are unlikely to come within a moment."""
         return self._in_flight == 1
 
     @property
@@ -111,7 +113,7 @@ class ClientCore:
         return self._in_flight > 0
 
     def take_actions(self) -> list[Action]:
-        """What to do with connections, in this order. Each is returned once."""
+        """Return the connections to open and to close, in order. Each action is returned once."""
         if not self._connector.actions:
             return []
         actions, self._connector.actions = self._connector.actions, []
@@ -124,19 +126,21 @@ class ClientCore:
         pending: Pending[T] = Pending(call.idempotency_key, deadline)
         try:
             self._start(Request(call, (pending,), deadline), pending, now)
-        except BaseException:  # an interrupt: the caller never gets to know `pending`
+        except BaseException:  # after an interrupt the caller never gets `pending`, so it cannot cancel it
             self.cancel(pending, now)
             raise
         return pending
 
     def submit_transfer(self, row: TransferRow, now: float) -> None:
-        """Start a transfer that may share a request with others; `row.deadline` is set."""
+        """Start a transfer that may share a request with others. The caller has set `row.deadline`."""
         self._start(row, row, now)
 
     def idle_connection(self, call: Call[T]) -> Connection | None:
-        """The connection for a call that needs no decision: it stands, nothing is in progress or goes wrong, and the last call was answered.
+        """Return the connection on which the driver may send this call itself, or None if the core must handle it.
 
-        The driver may send such a call itself. It takes its number from `next_call_id`, and calls `sent` unless the answer is what comes next.
+        That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
+        no features and no span. The driver takes the call's number from `next_call_id`. It calls `sent` unless the next
+        bytes that arrive are the answer.
         """
         connection = self._connector.current
         if (
@@ -156,15 +160,19 @@ class ClientCore:
         return call_id
 
     def sent(self, connection: Connection, call: Call[T], call_id: int, deadline: float, now: float) -> Pending[T]:
-        """The driver has sent a call itself at `now`: from here on it is as any other."""
+        """Take over a call that the driver itself sent at the time `now`. From here on it is like any other."""
         pending: Pending[T] = Pending(call.idempotency_key, deadline, admitted=True)
         self.wake_at = min(self.wake_at, deadline, now + PING_AFTER_S)
         connection.sent(Request(call, (pending,), deadline), call_id, now)
-        self._in_flight += 1  # last: an interrupt may come at any call
+        self._in_flight += 1  # comes last, because an interrupt may come in any of the calls above
         return pending
 
     def cancel(self, pending: Pending[T], now: float) -> None:
-        """The caller stopped waiting. A request without callers is cancelled. One with others continues, and leaves the caller out if sent again."""
+        """Record that a caller stopped waiting.
+
+        A request without callers is cancelled. One with other callers continues, and leaves this one out if it is sent
+        again.
+        """
         if pending.done:
             return
         pending.done = True
@@ -172,7 +180,7 @@ class ClientCore:
             pending.span.end(CANCELLED)
         self._in_flight -= pending.admitted
         self._has_cancelled = True
-        self.wake_at = min(self.wake_at, now)  # to forget at once the requests of all callers that leave together
+        self.wake_at = min(self.wake_at, now)  # one pass then drops the requests of all callers that leave together
 
     def close(self) -> None:
         """End every call and connection."""
@@ -190,7 +198,7 @@ class ClientCore:
     # What happened to connections
 
     def connected(self, connection: Connection) -> None:
-        """The connection is made."""
+        """Record that the driver has made the connection."""
         self._connector.connected(connection)
 
     def received(self, connection: Connection, data: bytes, now: float, *, is_decrypted: bool = False) -> None:
@@ -222,14 +230,14 @@ class ClientCore:
         self._admit_waiting(now)
 
     def disconnected(self, connection: Connection, why: str, now: float) -> None:
-        """The connection broke, or could not be made."""
+        """Record that the connection broke or could not be made, and retry its calls elsewhere."""
         if connection.agrees_on_tls:
             why = f"{why}, and was sent TLS (does the node take only plain text?)"
         self._connection_lost(connection, connection_error(connection.address, why), now)
         self._admit_waiting(now)
 
     def handle_timers(self, now: float) -> None:
-        """Do what is due by now: deadlines, silence, retries, new connections. Sets `wake_at`."""
+        """Handle the deadlines, silent nodes, retries and new connections that are due, and set `wake_at`."""
         self._expire(now)
         for connection in list(self._connector.connections):
             if connection.silent(now):
@@ -245,13 +253,13 @@ class ClientCore:
     # What to write
 
     def has_output(self, connection: Connection) -> bool:
-        """Whether `bytes_to_send` would give something."""
+        """Return whether `bytes_to_send` has anything to do for this connection."""
         return connection.has_output or (
             bool(self._coalescer.rows) and self._coalescer.ready and connection is self._connector.current
         )
 
     def bytes_to_send(self, connection: Connection, now: float) -> bytes:
-        """Everything to write to `connection` now, with all transfers that have come by this moment."""
+        """Return everything to write to `connection` now, including the transfers that have gathered so far."""
         if self._has_cancelled:
             self._drop_abandoned()
         while self._coalescer.rows and self._coalescer.ready and connection is self._connector.current:
@@ -268,7 +276,7 @@ class ClientCore:
         if self.closed:
             pending.error, pending.done = closed_error(None, pending.idempotency_key), True
             return
-        if pending.deadline <= now:  # sent now, a write could take effect although its time is over
+        if pending.deadline <= now:  # if it were sent now, a write could take effect after its deadline
             pending.error, pending.done = deadline_error(None, None, pending.idempotency_key), True
             return
         if self._spans is not None:
@@ -327,7 +335,7 @@ class ClientCore:
         connection.send(request, self.next_call_id(), now)
 
     def _pass_over(self, connection: Connection, request: Request, now: float) -> None:
-        """The node's program is too old for this call: try the others, each once. An upgrade may have left one node behind."""
+        """Try each other node once, because this one is too old for the call. An upgrade may have left it behind."""
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
         is_new = connection.address not in request.passed_over
@@ -349,9 +357,7 @@ class ClientCore:
             return
         match frame.kind:
             case FrameKind.RESPONSE:
-                if (
-                    frame.call_id in connection.calls
-                ):  # otherwise it is late: it was cancelled, or another try was answered
+                if frame.call_id in connection.calls:  # otherwise the call was cancelled, or another try was answered
                     self._answered(connection, frame.call_id, frame.body)
                 if frame.flags & FLAG_HOPPED:
                     self._connector.answer_was_forwarded(connection, now)
@@ -412,7 +418,7 @@ class ClientCore:
     # Connections
 
     def _ensure_connection(self, now: float) -> None:
-        """Open a connection if calls wait for one. If that cannot help, the calls end."""
+        """Open a connection if calls wait for one. If no connection can be expected, fail these calls."""
         if not (self._queue or self._coalescer.rows):
             return
         if not self._connector.ensure_connection(now):
@@ -461,7 +467,7 @@ class ClientCore:
         self._drop_abandoned()
 
     def _connection_failure(self) -> Refusal | None:
-        """Why nothing could be sent, while there is no connection."""
+        """Return why there is no connection, or None if there is one."""
         return self._connector.failure if self._connector.current is None else None
 
     def _drop_abandoned(self) -> None:
@@ -512,7 +518,7 @@ class ClientCore:
         ]
 
     def _callers_without_request(self) -> list[AnyPending]:
-        """Those whose call was never on its way: they wait for a place, or for a request that they can share."""
+        """Return the callers that were never sent: those in the backlog, and those that wait for a shared request."""
         return [pending for item in (*self._coalescer.rows, *self._backlog) for pending in _callers(item)]
 
     def _due_times(self, now: float) -> Iterator[float]:
@@ -529,7 +535,7 @@ class ClientCore:
 
 
 def _make_spans() -> "CallSpans | None":
-    """None unless the program traces. Only then is OpenTelemetry loaded."""
+    """Return the maker of spans, or None if the program does not trace. Only tracing loads OpenTelemetry."""
     if not is_on():
         return None
     from bankd.tracing.client import CallSpans
@@ -538,6 +544,6 @@ def _make_spans() -> "CallSpans | None":
 
 
 def _callers(item: Request | TransferRow) -> Iterator[AnyPending]:
-    """The callers that still wait for it."""
+    """Return the callers that still wait for a request or a row."""
     pendings: Sequence[AnyPending] = (item,) if isinstance(item, TransferRow) else item.pendings
     return (pending for pending in pendings if not pending.done)

@@ -1,21 +1,21 @@
-"""One connection, as bytes: the Hello, calls by number, and signs of life.
+"""Speak the framed protocol on one connection: the Hello, numbered calls, and signs of life.
 
 Rules
-- An answer belongs to the call whose number it carries, and to nothing else. Numbers are never used
-  twice by a client, so the answer to a call that was cancelled or moved to another node is dropped.
-- Only a connection with calls in progress is expected to speak. One that is silent for PING_AFTER_S is
-  asked whether it lives; silent for SILENCE_S_MAX, it is given up: a peer that vanished without a
-  word (a pulled cable, a stopped machine) must not hold calls until their deadlines.
-- Of what is received, only a whole frame is a sign of life: a length that was damaged on the way would swallow answers,
-  and pongs with them, for as long as it says.
-- Progress in sending is a sign of life too: a full socket takes more only when the other side has acknowledged something.
-  A large request on a slow line may take longer than SILENCE_S_MAX, and a ping waits behind it.
+- An answer belongs only to the call whose number it carries. A client never uses a number twice, so the answer to a
+  call that was cancelled or moved to another node is dropped.
+- A node must show signs of life only while calls are in progress. After PING_AFTER_S of silence it is pinged, and after
+  SILENCE_S_MAX the connection is given up. So a node that vanished, through a pulled cable or a stopped machine, does
+  not hold calls until their deadlines.
+- Received bytes are a sign of life only when they complete a frame. Otherwise a damaged length could swallow answers
+  and pongs for as many bytes as it announces.
+- Progress in sending is a sign of life, too, because a full socket takes more only when the other side has acknowledged
+  something. A large request on a slow line may take longer than SILENCE_S_MAX, and a ping waits behind it.
 
-With TLS the session turns all bytes on their way in and out (`bankd/tls/session.py`), so the drivers do not know about it.
+With TLS, the connection also encrypts and decrypts (`bankd/tls/session.py`), so the drivers use plain sockets.
 
 Limits: a single answer that takes longer than SILENCE_S_MAX to arrive is given up.
 
-No I/O and no clock: bytes and seconds come in. The core decides which call goes where.
+There is no I/O and no clock here: bytes and times are arguments. The core decides which call goes where.
 """
 
 from enum import Enum, auto
@@ -31,9 +31,9 @@ from bankd.wire.methods import Method
 if TYPE_CHECKING:
     from bankd.tls.session import TlsSession  # programs without TLS never load OpenSSL
 
-CONNECT_S_MAX: Final = 1.0  # to connect and be greeted; then the next endpoint gets its chance
+CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
-OPENING_CHECK_S: Final = 0.25  # a program that is busy itself for longer does not count that as the node's time
+OPENING_CHECK_S: Final = 0.25  # the wait is counted in such steps, so a stall of our own counts as only one
 PING_AFTER_S: Final = 0.75
 SILENCE_S_MAX: Final = 2.0  # well under the default timeout: a second node can still answer
 DEADLINE_MS_MAX: Final = 2**32 - 1
@@ -42,7 +42,7 @@ assert PING_AFTER_S * 2 < SILENCE_S_MAX, "a lost ping's answer must have time to
 
 
 def encode_call(call: Call[Any], call_id: int, left_s: float) -> bytes:
-    """The frame of a call whose caller waits for another `left_s` seconds."""
+    """Return the frame of a call whose caller waits for another `left_s` seconds."""
     deadline_ms = int(min(max(left_s * 1000, 1), DEADLINE_MS_MAX))
     return encode_frame(FrameKind.REQUEST, call.method, call_id, call.body, deadline_ms=deadline_ms)
 
@@ -55,7 +55,10 @@ class ConnectionState(Enum):
 
 
 class Connection:
-    """A connection to `address`, opened at `opened_at` seconds. Without `tls` it speaks plain text. `traced`: calls may have traces."""
+    """A connection to `address` that was opened at the time `opened_at`.
+
+    Without `tls` it speaks plain text. With `traced` it sends the traces of calls, if the node supports them.
+    """
 
     def __init__(
         self, address: str, opened_at: float, tls: "TlsSession | None" = None, *, traced: bool = False
@@ -69,14 +72,14 @@ class Connection:
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host
         self._sent_hello = False
-        self.is_late = False  # its Hello is, so other endpoints are tried
+        self.is_late = False  # its Hello is late, so other endpoints are tried meanwhile
         self._sends_traces = traced
         self._tls = tls
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._output: list[bytes] = []
-        self._unsent: dict[int, Request] = {}  # of `calls`: put on their way, and not yet taken to be sent
+        self._unsent: dict[int, Request] = {}  # those of `calls` that `take_output` has not taken yet
         self._quiet_since = opened_at
-        self._quiet_checks = 0  # while it is opened: each took OPENING_CHECK_S or more
+        self._quiet_checks = 0  # how many steps of OPENING_CHECK_S have passed while it is opening
         self._pinged_at: float | None = None
 
     @property
@@ -85,7 +88,7 @@ class Connection:
 
     @property
     def unsent_calls(self) -> int:
-        """How many wait to be written; none unless it takes calls."""
+        """The number of calls that wait to be written, or 0 if the connection takes no calls."""
         return len(self._unsent) if self.state is ConnectionState.READY else 0
 
     @property
@@ -95,73 +98,75 @@ class Connection:
 
     @property
     def has_alert(self) -> bool:
-        """Whether it is closed, and TLS still has to tell the other side."""
+        """Whether it is closed, and a TLS alert still has to be sent."""
         return self.state is ConnectionState.CLOSED and self._tls is not None and self._tls.has_output
 
     @property
     def agrees_on_tls(self) -> bool:
-        """Whether the other side was sent the beginning of TLS, and has not agreed yet."""
+        """Whether the TLS handshake has been sent, and the other side has not completed it yet."""
         return self._tls is not None and not self._tls.established and not self._tls.has_output
 
     @property
     def is_idle(self) -> bool:
-        """Whether it stands and nothing that was sent waits for an answer."""
+        """Whether it is ready, and no call that was sent waits for an answer."""
         return self.state is ConnectionState.READY and len(self.calls) == len(self._unsent)
 
     @property
     def may_be_greeted(self) -> bool:
-        """Whether the node has taken the connection and may only be busy. A Hello comes whole: if a part has come, its length was damaged."""
+        """Whether the node has accepted the connection, and may only be too busy to send its Hello.
+
+        A Hello arrives in one piece. If only a part has arrived, its length was damaged.
+        """
         return self._sent_hello and not self._decoder.pending_bytes
 
     @property
     def next_check(self) -> float | None:
-        """When silence must be checked again; None while nothing is expected."""
+        """The time at which to call `silent` again, or None while nothing is expected."""
         if self.state is ConnectionState.OPENING:
             return self._quiet_since + OPENING_CHECK_S
         if not self.calls:
             return None
         if self._pinged_at is None:
             return self._quiet_since + PING_AFTER_S
-        # Counted from the ping, not from the last word: if it was us who slept, the other side still
-        # gets its time to answer.
+        # The wait is counted from the ping, so the node gets its time to answer even if this process was stalled.
         return self._pinged_at + SILENCE_S_MAX - PING_AFTER_S
 
     def resolved(self, now: float) -> None:
-        """The host's name is looked up. From here on the connection has its full time to be made."""
+        """Record that the host's name was looked up. The time to connect starts now."""
         self.is_resolving = False
         self.progressed(now)
 
     def progressed(self, now: float) -> None:
-        """A socket that was full took more."""
+        """Record a sign of life other than a frame, such as a full socket that took more bytes."""
         self._quiet_since = now
         self._quiet_checks = 0
         self._pinged_at = None
 
     def send_hello(self, hello: Hello) -> None:
-        """The connection stands: say who we are. Nothing else may follow before the answer."""
+        """Queue our Hello, once the socket is connected. Nothing else may be sent before the node's Hello."""
         self._sent_hello = True
         self._output.append(encode_hello(hello))
 
     def send(self, request: Request, call_id: int, now: float) -> None:
-        """Put a call on its way."""
+        """Queue a call for `take_output`."""
         assert self.state is ConnectionState.READY, f"a call for a connection that is {self.state.name}"
         if not self.calls:
             self._quiet_since, self._pinged_at = now, None
         self.calls[call_id] = self._unsent[call_id] = request
 
     def sent(self, request: Request, call_id: int, now: float) -> None:
-        """A call was sent at `now` by the driver itself."""
+        """Record a call that the driver itself sent at the time `now`."""
         request.begin_try()
         self._quiet_since, self._pinged_at = now, None
         self.calls[call_id] = request
 
     def cancel(self, call_id: int) -> None:
-        """The caller stopped waiting: the call is cancelled on the node, or never sent."""
+        """Forget a call whose caller stopped waiting. If it was sent already, ask the node to cancel it."""
         if self.calls.pop(call_id, None) is not None and self._unsent.pop(call_id, None) is None:
             self._output.append(encode_frame(FrameKind.CANCEL, Method.NONE, call_id))
 
     def close(self) -> None:
-        """Nothing more is sent for its calls: they may go to another node."""
+        """Mark the connection as closed and forget its calls, which may now go to another node."""
         if self._tls is not None and self.state is not ConnectionState.CLOSED:
             self._tls.close()
         self.state = ConnectionState.CLOSED
@@ -169,12 +174,12 @@ class Connection:
         self._unsent.clear()
 
     def take_output(self, now: float) -> bytes:
-        """The bytes to send now, if there are any. From here on they count as sent, even if they are lost."""
+        """Return the bytes to send now. From here on their calls count as sent, even if the bytes are lost."""
         if not (self._unsent or self._output or self._tls):
             return b""
         for call_id, request in self._unsent.items():
-            if request.refusal is not None or request.tries:  # since then some of its callers may have given up
-                # Only now: callers that gave up earlier got an error that says that nothing was sent.
+            if request.refusal is not None or request.tries:  # some of its callers may have given up meanwhile
+                # This is done at the last moment, since a caller that gave up may have been told that nothing was sent.
                 request.drop_finished_callers()
             request.begin_try()
             if self._sends_traces and (trace := request.trace):
@@ -206,11 +211,11 @@ class Connection:
         return frames
 
     def accept_hello(self, frame: Frame, ours: Hello) -> Hello:
-        """Check the other side's Hello; from here on calls may be sent.
+        """Check the node's Hello, and return it. From here on calls may be sent.
 
         Raises:
-          HandshakeRefused: it refuses us, or we it.
-          ProtocolError: it is not a Hello.
+          HandshakeRefused: the node refuses this client, or the client refuses the node.
+          ProtocolError: the frame is not a Hello.
         """
         theirs = decode_hello(frame)
         refusal = check_hello(ours, theirs)
@@ -227,7 +232,7 @@ class Connection:
         self._output.append(encode_frame(FrameKind.PONG, Method.NONE, frame.call_id, frame.body))
 
     def silent(self, now: float) -> bool:
-        """Whether the other side must be given up; asks it for a sign of life when it is time to."""
+        """Return whether the node has been silent for so long that it must be given up. Queue a ping if one is due."""
         check = self.next_check
         if check is None or now < check:
             return False

@@ -1,22 +1,23 @@
-"""Keep one connection for new calls: find a node, follow the leader, leave silent nodes.
+"""Keep one connection for new calls: find a node, follow the leader, and leave silent nodes.
 
-Invariant: at most one connection is `current` (takes new calls) or opening. The others are draining: they end with their last answer.
-Or they are late, and there is no `current` one.
+Invariant: at most one connection is `current`, which takes new calls, or is being opened. Each other one is either
+draining, and ends with its last answer, or is late with its Hello. Late ones exist only while none is `current`.
 
 Rules
-- If a node names another one as leader, the client connects to that one, as far as `Endpoints` allows. Once the hints are
-  used up, any node will do: every node forwards calls.
-- A node that knows no leader is asked once more, because an election takes a moment. Then the client tries the next one: this one may
-  be cut off from the others.
-- A node that takes a connection and does not greet in time may be busy, perhaps with the connections of many other clients. So the client
-  tries the next one and keeps waiting for this one, too: the first that greets is used. Connecting again and again would cost the nodes
-  the time that they need to greet anyone.
-- When every known node has failed, the next round waits for a backoff.
-- The client stays with the cluster whose node answers first. It refuses a cluster with another id, and that cluster refuses the client.
-  So a client that has spoken to a cluster never sends its writes again to one that was restored from a backup, whatever its name.
-- Without TLS a token is sent to this machine only, whatever addresses the nodes name.
-- An answer that was forwarded says that this node does not lead (any more). The client connects again to learn who does, at most every
-  LEADER_SOUGHT_EVERY_S: otherwise a leader that it cannot reach would make it reconnect forever.
+- If a node names another one as leader, the client connects to that one, as far as `Endpoints` allows. Once the hints
+  are used up, any node will do, because every node forwards calls.
+- A node that knows no leader is asked once more, because an election takes a moment. Then the client tries the next
+  node, since this one may be cut off from the others.
+- A node that accepts a connection and is late with its Hello may be busy, perhaps with the connections of many other
+  clients. So the client tries the next node and keeps waiting for this one, too, and uses the first that sends a Hello.
+  Reconnecting again and again would take the time that the nodes need for their handshakes.
+- When every known node has failed, the next round begins after a backoff.
+- The client stays with the cluster whose node answers first. It refuses a cluster with another id, and that cluster
+  refuses the client. So a client never resends its writes to a cluster that was restored from a backup, even if the
+  name is the same.
+- Without TLS, a token is sent only to this machine, whatever addresses the nodes report.
+- A forwarded answer shows that the node is not the leader. The client then reconnects to learn who is, but at most once
+  in LEADER_SOUGHT_EVERY_S. Otherwise a leader that it cannot reach would make it reconnect forever.
 
 Limits: a client that is started again, or made for one call, does not remember its cluster.
 """
@@ -43,14 +44,14 @@ LEADER_SOUGHT_EVERY_S: Final = 5.0
 
 @attrs.frozen
 class OpenConnection:
-    """Connect to `connection.address`, then call `connected` or `disconnected` of the core."""
+    """The driver must connect to `connection.address`, and then call the core's `connected` or `disconnected`."""
 
     connection: Connection
 
 
 @attrs.frozen
 class CloseConnection:
-    """Close it, also while it is still being opened. The core needs no answer."""
+    """The driver must close the connection, even if it is still being opened. The core expects no report."""
 
     connection: Connection
 
@@ -66,8 +67,8 @@ class Connector:
         self.connections: list[Connection] = []  # all that are not closed
         self.current: Connection | None = None
         self.is_proven = False  # a node has answered a call since the last connection was opened or lost
-        self.failure: Refusal | None = None  # of the last connection; None once a node has answered
-        self.retry_at = -inf  # no connection is opened before
+        self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
+        self.retry_at = -inf  # no connection is opened before this time
         self._endpoints = Endpoints(options.endpoints)
         self._follow_leader = options.follow_leader
         self._credentials = options.credentials
@@ -90,11 +91,11 @@ class Connector:
 
     @property
     def cluster_id(self) -> ClusterId:
-        """Of the cluster whose node answered first; 0 before."""
+        """The id of the cluster whose node answered first, or 0 until one has."""
         return self._hello.cluster_id
 
     def ensure_connection(self, now: float) -> bool:
-        """Open a connection unless one is there, on its way, or not to be tried yet; False when waiting cannot help."""
+        """Open a connection, unless one is open or opening, or a backoff runs. Return False if waiting cannot help."""
         if self.current or self._opening or now < self.retry_at:
             return True
         address = self._endpoints.choose()
@@ -118,9 +119,11 @@ class Connector:
             connection.send_hello(self._hello)
 
     def hello_received(self, connection: Connection, frame: Frame, now: float) -> None:
-        """Use the connection, or go to the leader that the Hello names.
+        """Make the connection the current one, or leave it for the leader that the Hello names.
 
-        Raises HandshakeRefused, ProtocolError.
+        Raises:
+          HandshakeRefused: the node refuses this client, or the client refuses the node.
+          ProtocolError: the frame is not a Hello.
         """
         theirs = connection.accept_hello(frame, self._hello)
         if not self.cluster_id:
@@ -137,7 +140,10 @@ class Connector:
                 self.drain(connection)
 
     def keep_late(self, connection: Connection, failure: Refusal) -> bool:
-        """Try the next node while this one may still greet. False if it is too late for that, or no second node may be tried."""
+        """Keep waiting for this node's Hello, and allow the next node to be tried meanwhile.
+
+        Return False if no Hello can be expected any more, or if the retry policy allows no second try.
+        """
         if connection is not self._opening or not connection.may_be_greeted or not self._backoff.allows(1):
             return False
         connection.is_late = True
@@ -148,24 +154,27 @@ class Connector:
         return True
 
     def update_members(self, theirs: Hello) -> None:
-        """A Hello names the members. A node sends another one when they change."""
+        """Learn the members from a Hello. A node sends another Hello when they change."""
         if self._follow_leader:
             self._endpoints.learn([endpoint.address for endpoint in theirs.endpoints], theirs.configuration_index)
 
     def answered(self) -> None:
-        """A node brought a result. Needed only while `is_proven` is false."""
+        """Record that a node has answered a call. This is needed only while `is_proven` is false."""
         self._endpoints.answered()
         self.failure = None
         self.is_proven = True
 
     def answer_was_forwarded(self, connection: Connection, now: float) -> None:
-        """The node forwarded a call to the leader: look for the leader, but not each time."""
+        """Reconnect to find the leader, because this node forwarded a call, unless that was tried recently."""
         if connection is self.current and self._follow_leader and now - self._leader_sought_at >= LEADER_SOUGHT_EVERY_S:
             self._leader_sought_at = now
             self.drain(connection)
 
     def redirect(self, connection: Connection, refusal: Refusal, tries: int, now: float) -> bool:
-        """Leave a node that names another leader, or cannot serve. True if it named a leader. `tries`: of the refused call."""
+        """Leave a node that names another leader or cannot serve. Return whether its leader hint is followed.
+
+        `tries` is how often the refused call has been tried.
+        """
         if connection is not self.current or not self._follow_leader:
             return False
         hint = refusal.leader_address
@@ -179,7 +188,7 @@ class Connector:
         return False
 
     def pass_over(self, connection: Connection) -> bool:
-        """Leave a node that is too old for a call. False if there is no other one to try: then stay."""
+        """Leave a node that is too old for a call. Stay, and return False, if there is no other node to try."""
         if not self._follow_leader or not self._endpoints.has_other(connection.address):
             return False
         self._endpoints.failed(connection.address)
@@ -187,7 +196,7 @@ class Connector:
         return True
 
     def drain(self, connection: Connection) -> None:
-        """No new calls for this connection; it ends with its last answer."""
+        """Send no new calls on this connection, and close it after its last answer."""
         if connection is self.current:
             self.current = None
             connection.state = ConnectionState.DRAINING
@@ -198,12 +207,12 @@ class Connector:
             self.close(connection)
 
     def connection_lost(self, connection: Connection, failure: Refusal) -> list[Request]:
-        """The connection is gone. Returns the requests that were waiting for an answer on it."""
+        """Close a connection that has failed, and return the requests that were waiting on it."""
         if connection.state is ConnectionState.CLOSED:
             return []
         self.is_proven = False
         if connection.state is not ConnectionState.DRAINING:
-            # Once between two answers: a node that completes the handshake and disconnects again and again is not excused.
+            # Only one idle loss between two answers is excused, so a node that keeps hanging up counts as failed.
             idle = connection.is_idle and self.failure is None
             untried = connection.is_resolving or connection.has_more_addresses
             self._endpoints.failed(connection.address, excused=idle or untried)
@@ -223,7 +232,7 @@ class Connector:
             self._opening = None
 
     def _round_failed(self, now: float) -> bool:
-        """Every known node has failed. False if trying again cannot help: another cluster, for instance, stays another one."""
+        """End a round in which every known node failed. Return False if no retry can help, as with a wrong cluster."""
         refused = self.failure is not None and not self.failure.retryable
         if not refused and self._endpoints.retry_excused():
             return self.ensure_connection(now)

@@ -1,8 +1,8 @@
-"""Make ids for writes: UUIDv7 (RFC 9562, 5.7), rising within one source.
+"""Make the ids of writes. They are UUIDv7 (RFC 9562, 5.7), and those of one source rise.
 
-An id stands for one intent, so it is made once and kept over every retry. Its time part keeps ids
-of one moment together; within a millisecond a counter goes up (RFC 9562, 6.2, method 2), which is
-also what makes an id cheap. The counter begins at random in every millisecond, and in every child of a fork.
+An id stands for one intended write, so it is made once and kept over every retry. It begins with the time, which keeps
+the ids of one moment together. Within a millisecond a counter goes up (RFC 9562, 6.2, method 2), which also makes an id
+cheap. The counter starts at a random value in every millisecond, and in every forked child.
 """
 
 from collections.abc import Callable
@@ -11,16 +11,16 @@ from typing import Final
 
 NS_PER_MS: Final = 1_000_000
 _MS_BYTES: Final = 6
-_START_BYTES: Final = 9  # of randomness: 24 bits in front of the counter, 46 that it begins with, and 2 of the variant
-# What the first random digit decides: the variant's digit (10xx in binary), and the counter's first one. That has two bits free,
-# so the counter cannot overflow within a millisecond.
+_START_BYTES: Final = 9  # random: 24 bits before the counter, 46 for its first value, and 2 beside the variant
+# The first random digit is split between the variant's digit (10xx in binary) and the counter's first digit. The top
+# two bits of the counter start at 0, so it cannot overflow within a millisecond.
 _SPLIT: Final = {f"{digit:x}": ("89ab"[digit >> 2], "0123"[digit & 3]) for digit in range(16)}
 
 
 class IdSource:
-    """`random_bytes(n)` gives n unpredictable bytes, `clock_ns()` the wall clock in nanoseconds since 1970 UTC.
+    """A source of ids. Each is greater than the one before, even if the clock steps back or the process forks.
 
-    Invariant: every id is greater than the one before, also when the clock steps back or the process forks.
+    `random_bytes(n)` returns n unpredictable bytes, and `clock_ns()` returns the nanoseconds since 1970 UTC.
     """
 
     def __init__(self, random_bytes: Callable[[int], bytes], clock_ns: Callable[[], int]) -> None:
@@ -30,7 +30,7 @@ class IdSource:
         self._ms = -1
         self._prefix = ""
         self._start = ""  # the counter of the first id, 12 digits
-        self._made = 0  # ids after that one
+        self._made = 0  # how many ids have followed the first
 
     def make(self) -> str:
         ms = self._clock_ns() // NS_PER_MS
@@ -40,7 +40,7 @@ class IdSource:
         return f"{self._prefix}{int(self._start, 16) + made:012x}"
 
     def make_many(self, count: int) -> list[str]:
-        """As many ids as asked for, in rising order, all of this moment."""
+        """Return `count` ids of the present moment, in rising order."""
         ms = self._clock_ns() // NS_PER_MS
         if ms > self._ms or getpid() != self._process:
             self._begin(ms)
@@ -49,12 +49,12 @@ class IdSource:
         return [f"{prefix}{counter:012x}" for counter in range(first, first + count)]
 
     def _begin(self, ms: int) -> str:
-        """The first id of a millisecond."""
+        """Start a new millisecond, and return its first id."""
         process, ms = getpid(), max(ms, self._ms + 1)
         digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_START_BYTES)).hex()
         variant, top = _SPLIT[digits[12]]
         prefix = f"{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
         start = f"{top}{digits[19:]}"
-        # Together, since a signal handler may make ids, too: Python calls none between these.
+        # A signal handler may make ids, too. Python runs no handler between the assignments of one statement.
         self._process, self._ms, self._prefix, self._start, self._made = process, ms, prefix, start, 0
         return prefix + start

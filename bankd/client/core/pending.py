@@ -1,7 +1,7 @@
-"""A call in progress, in two halves: what a caller waits for, and what is sent for it.
+"""Describe a call in progress in two halves: what a caller waits for, and what is sent for it.
 
-A `Pending` is one caller's wait. A `Request` is the content of one frame, which keeps its ids over every retry. Mostly they come in
-pairs; transfers of many callers share one request.
+A `Pending` is one caller's wait. A `Request` is the content of one frame, and keeps its ids over every retry. They
+usually come in pairs, but the transfers of many callers can share one request.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,19 +21,22 @@ T = TypeVar("T")
 
 
 class Settable(Protocol):
-    """The event that a caller waits for, of its own event loop."""
+    """The event that a caller waits for. It belongs to the caller's event loop."""
 
     def set(self) -> None: ...
 
 
-class Call(NamedTuple, Generic[T]):  # one for each call of a program, hence a plain tuple
+class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is cheap
     """One call, ready to be sent.
 
-    `decode` turns the response's body into the result; it raises ProtocolError for a malformed one,
-    and a BankError if the node refuses. `idempotency_key` is a write's id. `resend`: sent twice it takes
-    effect once, so it is sent again after a lost connection. `features`: the call is sent only to a node that announces them.
-    `decode_again`: in place of `decode` if an earlier try may have taken effect.
-    `traced`: off for calls that a program repeats forever by itself, since each would be a trace of its own.
+    Attributes:
+      decode: turns the body of the response into the result. It raises ProtocolError if the body is malformed, and a
+        BankError if it holds a refusal.
+      idempotency_key: the id of a write.
+      resend: whether the call takes effect only once if it is sent twice. Only then is it sent again while in doubt.
+      features: what a node must announce to be sent this call.
+      traced: false for calls that a program repeats forever by itself, since each would be a trace of its own.
+      decode_again: replaces `decode` if an earlier try may have taken effect.
     """
 
     method: Method
@@ -49,9 +52,9 @@ class Call(NamedTuple, Generic[T]):  # one for each call of a program, hence a p
 
 @attrs.define(eq=False)
 class Pending(Generic[T]):
-    """One caller's wait, until `deadline` in seconds of the driver's clock.
+    """One caller's wait. It lasts at most until `deadline`, in seconds of the driver's clock.
 
-    Invariant: once `done` (answered, failed or cancelled), nothing here changes any more.
+    Invariant: once it is `done`, because it was answered, failed or was cancelled, its outcome does not change.
     """
 
     idempotency_key: str = ""
@@ -64,7 +67,7 @@ class Pending(Generic[T]):
     span: "CallSpan | None" = None  # if the call is traced
 
     def take(self) -> T:
-        """The result; raises the error instead when there is one."""
+        """Return the result, or raise the error."""
         assert self.done, "nothing to take yet"
         if self.error is not None:
             raise self.error
@@ -82,12 +85,12 @@ class Request(RetryState):
     call: Call[Any]
     pendings: Sequence[AnyPending]
     deadline: float
-    rebuild: Callable[[], tuple[Sequence[AnyPending], Call[Any]]] | None = None  # for the callers that still wait
+    rebuild: Callable[[], tuple[Sequence[AnyPending], Call[Any]]] | None = None  # leaves out callers that are done
     passed_over: tuple[str, ...] = ()  # addresses of nodes that lack `call.features`
 
     @property
     def is_shared(self) -> bool:
-        """Whether its callers know nothing of each other."""
+        """Whether it can carry the transfers of several independent callers."""
         return self.rebuild is not None
 
     @property
@@ -101,18 +104,18 @@ class Request(RetryState):
 
     @property
     def trace(self) -> bytes:
-        """The traces of its callers, as a node gets them; empty if there are none."""
+        """The trace contexts of its callers, encoded for a node. It is empty if there are none."""
         spans = [pending.span for pending in self.pendings if pending.span is not None]
         return spans[0].encode_with(spans[1:]) if spans else b""
 
     def decode(self, body: bytes) -> Sequence[object]:
-        """One result for each of `pendings`."""
+        """Return one result for each of `pendings`."""
         again = self.call.decode_again if self.in_doubt else None
         result = (again or self.call.decode)(body)
         return (result,) if self.rebuild is None else result
 
     def drop_finished_callers(self) -> None:
-        """Send nothing more for callers that have stopped waiting: their errors may have said that nothing was written."""
+        """Leave out the callers that have stopped waiting, since they may have been told that nothing was written."""
         if self.rebuild is not None and any(pending.done for pending in self.pendings):
             self.pendings, self.call = self.rebuild()
             self.deadline = max([pending.deadline for pending in self.pendings])

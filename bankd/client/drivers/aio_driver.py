@@ -1,14 +1,14 @@
-"""Make the calls of an async client, with tasks, streams and timers of an event loop.
+"""Make the calls of an async client with the tasks, streams and timers of an event loop.
 
-Tasks: for each connection one that owns it and one that writes, and one for all deadlines of the client, which starts the others. They sleep
-while all goes well: an answer wakes its caller and no other task (loop_adapters.py). A call itself needs no task, no timeout scope and no
-channel: its caller waits for one event.
+Each connection has one task that owns it and one that writes. One more task handles all timers of the client, and is
+the parent of the others. They sleep while all goes well, because an answer wakes only its caller (loop_adapters.py). A
+call needs no task, timeout scope or channel of its own: its caller waits for one event.
 
 Rules
-- All do the same: report to the core what happened, then `flush` what it now has to do.
-- One writer per connection: a cancelled send may have left half a frame, so a connection whose send did
-  not finish is closed.
-- Nothing here decides anything about calls.
+- Every task reports to the core what happened, and then calls `flush` to do what the core asks for.
+- Each connection has one writer. A cancelled send may have left half a frame, so a connection whose send did not finish
+  is closed.
+- All decisions about calls are left to the core.
 """
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
@@ -42,11 +42,11 @@ from bankd.types import ClusterId
 T = TypeVar("T")
 Together = Callable[[Callable[[], None]], None]
 
-# Written in one piece. A line that takes less than two of these in connection.SILENCE_S_MAX counts as dead.
+# The size of one write. A connection that takes fewer than two of them in connection.SILENCE_S_MAX counts as dead.
 SEND_BYTES_MAX: Final = 16 * 1024
 
-# So many reads leave before the other callers have had their turn. Otherwise client and node would work one after the other, never at the same
-# time. Writes do not: each request of theirs may cost all nodes a log entry.
+# Once this many reads are queued, they are sent before the other callers have had their turn. Otherwise client and node
+# would take turns and never work at the same time. Writes do wait, because each request may cost all nodes a log entry.
 EARLY_READS: Final = 16
 
 ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
@@ -56,25 +56,28 @@ _BROKEN: Final = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError,
 
 
 class _Channel:
-    """What the tasks of one connection share."""
+    """The state that the tasks of one connection share."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.scope = anyio.CancelScope()
         self.transport: Transport | None = None  # once connected
         self.idle_writer: Event | None = None  # set while the writer has nothing to do
-        self.left_over = b""  # of what was written without the writer: its next bytes
-        self.is_sending = False  # what is sent next must wait, or would end up in the middle
+        self.left_over = b""  # what a direct write did not get rid of; the writer sends it next
+        self.is_sending = False  # other bytes must wait, or they would end up inside a frame
 
 
 class AioDriver:
-    """Owns the tasks. They belong to the event loop: any of its tasks may open, call and close, and none must outlive another."""
+    """The driver owns the client's tasks. These belong to the event loop, so any task may open, call and close."""
 
     def __init__(
         self, options: ClientOptions, environment: Environment = SYSTEM, *, together: Together | None = None
     ) -> None:
-        """`together` is for a server, which makes the calls of many callers and flushes after that. It runs what wakes them, so that the server
-        can pass on their answers together."""
+        """Make a driver that is not open yet.
+
+        `together` is for a server that makes the calls of many callers, and then flushes. It is given the function that
+        wakes the callers, so that the server can pass on their answers together.
+        """
         self._together = together
         self._options = options
         self._environment = environment
@@ -84,7 +87,7 @@ class AioDriver:
         self._channels: dict[Connection, _Channel] = {}
         self._lookups: dict[str, NameLookup] = {}  # by address; the next try continues with what one has left
         self._loop: Loop | None = None
-        self._process = 0  # in which it was opened
+        self._process = 0  # the id of the process that opened it
         self._scope: anyio.CancelScope | None = None  # around the tasks
         self._task_group: TaskGroup | None = None
         self._host: object = None  # the task of `_run_tasks`; asyncio forgets a task without a reference
@@ -103,10 +106,15 @@ class AioDriver:
         await self.close()
 
     async def open(self) -> None:
-        """Start the tasks. No connection is made before the first call. A closed client, or that of a parent process, starts again.
+        """Start the tasks. No connection is made before the first call.
 
-        Cancellation: none; the next checkpoint is soon enough. A shield does not stop asyncio's own `task.cancel()`: that is raised
-        here, and leaves the client closed.
+        A driver can be opened again after it was closed, and in a forked child.
+
+        This is shielded from cancellation, since the next checkpoint is soon enough. asyncio's own `task.cancel()`
+        passes through the shield: it is raised here, and leaves the driver closed.
+
+        Raises:
+          RuntimeError: the driver is open already.
         """
         if self._is_open:
             raise RuntimeError(
@@ -130,10 +138,12 @@ class AioDriver:
             raise
 
     async def close(self) -> None:
-        """End every waiting call, and wait for our tasks, which all end immediately. A second time, or in a child process, does nothing.
+        """End every waiting call, and wait for the tasks, which end immediately.
 
-        Cancellation: none, so that an exception on its way through `async with` is not replaced. asyncio's own `task.cancel()` ends
-        only the waiting: our tasks still end.
+        This does nothing if the driver is closed already, or was opened by a parent process.
+
+        It is shielded from cancellation, so that it does not replace an exception that is leaving `async with`.
+        asyncio's own `task.cancel()` ends only the wait, and the tasks still end.
         """
         if self._is_open:
             self._running()
@@ -151,11 +161,11 @@ class AioDriver:
         return self._ended is not None and not self._ended.is_set() and self._process == getpid()
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AioDriver":
-        """It is not open yet."""
+        """Return a driver that speaks only to the node at `address`. It is not open yet."""
         return AioDriver(self._options.pinned_to(address, self._core.cluster_id, retry), self._environment)
 
     def another(self) -> "AioDriver":
-        """It is not open yet."""
+        """Return a driver with its own connection to the same cluster. It is not open yet."""
         self._running()
         return AioDriver(attrs.evolve(self._options, cluster_id=self._core.cluster_id), self._environment)
 
@@ -164,12 +174,12 @@ class AioDriver:
 
     @property
     def cluster_id(self) -> ClusterId:
-        """Of the cluster whose node answered first; 0 before."""
+        """The id of the cluster whose node answered first, or 0 until one has."""
         return self._core.cluster_id
 
     @property
     def current_address(self) -> str:
-        """Of the node that gets new calls; empty while there is none."""
+        """The address of the node that gets new calls, or "" while there is none."""
         return self._core.current_address
 
     @property
@@ -219,14 +229,14 @@ class AioDriver:
         return self._core.submit(call, now + timeout_s, now)
 
     def submit_transfer(self, row: TransferRow, timeout_s: float) -> None:
-        """The same for a transfer that may travel with others."""
+        """Start a transfer that may share a request with others. `flush` sends it."""
         now = self.now()
         row.deadline = now + timeout_s
         self._core.submit_transfer(row, now)
 
     async def wait(self, pending: Pending[T]) -> None:
-        """Cancellation: the call is forgotten; what was sent may still take effect."""
-        if pending.done:  # before it began: the client is closed
+        """Wait until the call is done. If cancelled, the call is forgotten, but what was sent may still take effect."""
+        if pending.done:  # it never began, because the client is closed or the time was over
             return
         assert self._loop is not None, "it was submitted"
         event = pending.event = self._loop.new_event()
@@ -245,7 +255,7 @@ class AioDriver:
         self.flush()
 
     def _running(self) -> Loop:
-        """The loop that the client was opened in, which must be the caller's: another one could not wake it."""
+        """Return the loop that the client was opened in. It must be the caller's, or the caller could not be woken."""
         loop = self._loop
         if loop is None:
             raise RuntimeError("the client is not open in this event loop: use it inside `async with`")
@@ -262,8 +272,10 @@ class AioDriver:
     # What the core has to do
 
     def flush(self) -> None:
-        """Wake callers, open and close connections, send, and set the timer. A server may cancel calls when it wakes callers, and flushes
-        again within this."""
+        """Wake callers, open and close connections, send, and set the timer.
+
+        This is reentrant, because a server may cancel calls and flush again when its callers are woken.
+        """
         core = self._core
         if core.finished:
             self._wake_finished()
@@ -298,7 +310,7 @@ class AioDriver:
             channel.scope.cancel()
 
     def _send(self, channel: _Channel) -> None:
-        """Write immediately for a lone caller, or a server; under load leave it to the writer, since more calls will have come by then."""
+        """Write immediately for a lone caller or a server. Under load leave it to the writer, so that calls gather."""
         assert channel.transport is not None, "the writer is idle, so there is a transport"
         if channel.connection.is_idle and channel.transport.has_unread():
             return  # most likely the connection has ended: the reader goes first, and flushes again
@@ -307,12 +319,12 @@ class AioDriver:
             if channel.left_over:
                 self._wake_writer(channel)
             if self._core.finished:  # invalid transfers, which are not sent
-                self._wake_finished()  # last: a server may send on this connection within it
+                self._wake_finished()  # comes last, because a server may send on this connection within it
         else:
             self._wake_writer(channel)
 
     def _send_early(self) -> None:
-        """Write for a writer that was woken, and waits for its turn."""
+        """Write the queued calls if there are many, and the writer was woken but has not run yet."""
         for channel in self._channels.values():
             is_woken = channel.idle_writer is None and not (channel.is_sending or channel.left_over)
             if is_woken and channel.connection.unsent_calls >= EARLY_READS:
@@ -331,7 +343,7 @@ class AioDriver:
     # Tasks
 
     async def _run_tasks(self, loop: Loop, scope: anyio.CancelScope, begun: anyio.Event, ended: anyio.Event) -> None:
-        """The task that all others belong to. Ends when the client is closed, or with the event loop."""
+        """Run the timers, as the parent of all other tasks, until the client is closed or the event loop ends."""
         try:
             with scope:
                 async with anyio.create_task_group() as self._task_group:
@@ -377,7 +389,7 @@ class AioDriver:
         self.flush()
 
     async def _send_alert(self, channel: _Channel, transport: Transport | None) -> None:
-        """Tell the other side why the connection ends, if TLS has words for it."""
+        """Send the TLS alert that tells the other side why the connection ends, if there is one."""
         if transport is not None and channel.connection.has_alert and not channel.is_sending:
             data = channel.left_over + channel.connection.take_output(anyio.current_time())
             with anyio.move_on_after(ALERT_S_MAX, shield=True), suppress(*_BROKEN):
@@ -417,7 +429,7 @@ class AioDriver:
             channel.is_sending = True
             for start in range(0, len(data), SEND_BYTES_MAX):
                 await transport.send(data[start : start + SEND_BYTES_MAX])
-                if start:  # earlier parts have made room: the first one may only have filled a buffer
+                if start:  # the first part may only have filled a buffer, so it is no sign of life
                     channel.connection.progressed(loop.now())
             channel.is_sending = False
             if channel.connection.has_alert:
@@ -430,6 +442,6 @@ class AioDriver:
 
 def _wake(finished: Iterable[AnyPending]) -> None:
     for pending in finished:
-        event, pending.event = pending.event, None  # that of a gateway leads back to the call, which would be a cycle
+        event, pending.event = pending.event, None  # a gateway's event refers to the call, which would be a cycle
         if event is not None:
             event.set()

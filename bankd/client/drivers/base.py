@@ -1,4 +1,4 @@
-"""What every driver offers to the methods of a client, and how a blocking client runs these methods."""
+"""Define what a driver offers to the methods of a client, and how a blocking client runs these methods."""
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -8,9 +8,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 from bankd.client.core.pending import Call
 from bankd.client.core.transfers import TransferBatch, TransferRow
 from bankd.client.options import ONE_TRY
-from bankd.client.results import (
-    Transfer,
-)
+from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
 
 P = ParamSpec("P")
@@ -18,10 +16,10 @@ T = TypeVar("T")
 
 
 class Driver(Protocol):
-    """Makes calls: on an event loop (`AioDriver`), or in the thread of the caller (`SyncDriver`)."""
+    """A driver makes calls, either on an event loop (`AioDriver`) or in the thread of the caller (`SyncDriver`)."""
 
     def now(self) -> float:
-        """Seconds of a clock that never steps back."""
+        """Return the seconds of a clock that never steps back."""
 
     def make_id(self) -> str: ...
 
@@ -30,27 +28,27 @@ class Driver(Protocol):
     def known_addresses(self) -> tuple[str, ...]: ...
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AbstractAsyncContextManager[Driver]":
-        """A driver for exactly the node at `address`, of the cluster that this one knows."""
+        """Return a driver that speaks only to the node at `address`, which must belong to the same cluster."""
 
     def another(self) -> "AbstractAsyncContextManager[Driver]":
-        """A driver for the same cluster, with a connection of its own: for calls that wait long, and would hold up others here."""
+        """Return a driver with its own connection to the same cluster, so that a long call holds up no others."""
 
     async def sleep(self, seconds: float) -> None: ...
 
     async def run(self, call: Call[T], timeout_s: float) -> T: ...
 
     async def run_transfer(self, row: TransferRow, timeout_s: float) -> Transfer:
-        """One transfer, its failure in the result. Raises InvalidArgument."""
+        """Make one transfer. A failure is in the result, except for InvalidArgument, which is raised."""
 
     async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
-        """One result per row, in order. `timeout_s` is for each batch."""
+        """Send the batches, and return one result for each row, in order. Each batch has `timeout_s` seconds."""
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
-        """Call them at the same time, and return all results."""
+        """Call the functions concurrently, and return their results in order."""
 
 
 def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
-    """The method for a blocking client."""
+    """Turn a coroutine method into a method of a blocking client."""
 
     @wraps(method)
     def call(client: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:

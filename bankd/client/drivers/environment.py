@@ -1,6 +1,6 @@
-"""The environment of the async client: connections, randomness and the wall clock.
+"""Give the async client its connections, its randomness and its wall clock.
 
-A program leaves it at `SYSTEM`, or gives its own way to connect. Tests fill it with streams in memory.
+A program keeps the default, `SYSTEM`, or supplies its own way to connect. Tests supply streams in memory.
 """
 
 from collections.abc import Awaitable, Callable
@@ -21,8 +21,11 @@ ADDRESS_S_MAX: Final = 0.25  # to connect to one address while there are others 
 
 @attrs.frozen
 class Environment:
-    """`connect(host, port)` raises OSError if it cannot connect; the client limits how long it takes.
-    `random_bytes(n)` gives n unpredictable bytes; `clock_ns()` is in nanoseconds since 1970 UTC, for ids."""
+    """The functions through which the async client reaches the outside world.
+
+    `connect(host, port)` returns a stream, or raises OSError. The client limits how long it takes. `random_bytes(n)`
+    returns n unpredictable bytes. `clock_ns()` returns the nanoseconds since 1970 UTC, from which ids are made.
+    """
 
     connect: Callable[[str, int], Awaitable[ByteStream]]
     random_bytes: Callable[[int], bytes]
@@ -30,14 +33,14 @@ class Environment:
 
 
 async def connect_tcp(host: str, port: int) -> ByteStream:
-    """Connect to "host:port"; small frames are sent immediately. Raises OSError."""
+    """Open a TCP connection that sends small frames immediately. Raises OSError."""
     stream = await anyio.connect_tcp(host, port)
     stream.extra(SocketAttribute.raw_socket).setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
     return stream
 
 
 async def connect_to_first(lookup: NameLookup) -> ByteStream:
-    """Connect to the first address that answers, and leave those after it. Raises OSError, ValueError."""
+    """Connect to the first address that answers. The later ones stay in `lookup`. Raises OSError or ValueError."""
     while lookup.addresses:
         _family, (host, port, *rest) = lookup.addresses.pop(0)
         if rest and rest[1]:

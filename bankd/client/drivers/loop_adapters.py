@@ -1,8 +1,8 @@
-"""What the async driver needs of its event loop, trio's or asyncio's, where anyio has nothing for it or is slower.
+"""Adapt trio and asyncio to the async driver, where anyio lacks a feature or is slower.
 
-Every call waits for one event of its own task, so that is the least that the loop needs for it. What comes is read from the socket as soon as
-the loop sees it, and no task is woken but the callers. What a lone caller sends is written to the socket immediately, and the rest through
-anyio's stream.
+Each call waits for one event, so the events here are as cheap as each loop allows. Incoming bytes are read from the
+socket as soon as the loop sees them, which wakes no task but the callers. The request of a lone caller is written to
+the socket immediately, and everything else goes through anyio's stream.
 """
 
 import asyncio
@@ -38,13 +38,13 @@ class WatchedSockets(Protocol):
     """The sockets that an event loop waits for."""
 
     def watch(self, sock: socket, react: Callable[[], None]) -> None:
-        """Call `react` whenever the socket can be read or has ended. It raises nothing."""
+        """Call `react` whenever the socket is readable or has ended. `react` must not raise."""
 
     def forget(self, sock: socket) -> object: ...
 
 
 class Transport:
-    """The bytes of one connection, for one reader and one writer, through anyio's stream of any kind."""
+    """A transport moves the bytes of one connection through any anyio stream. It has one reader and one writer."""
 
     def __init__(self, stream: ByteStream) -> None:
         self._stream = stream
@@ -55,36 +55,42 @@ class Transport:
             self._poller.watch(self._socket, lambda: None)
 
     def has_unread(self) -> bool:
-        """Whether bytes, or the end, have come that the reader has not taken yet."""
+        """Return whether bytes, or the end of the connection, have arrived and the reader has not taken them yet."""
         try:
             return self._poller is not None and self._poller.wait(0.0)
         except OSError:  # asyncio closes a socket that broke, and select(2) refuses a closed one.
             return True
 
     async def receive(self, take: Take) -> Never:
-        """Call `take` with all that comes. Raises anyio.EndOfStream at the end, OSError or anyio's errors when the connection broke."""
+        """Call `take` with all bytes that arrive.
+
+        Raises:
+          anyio.EndOfStream: the other side has closed the connection.
+          OSError: the connection broke. anyio may raise one of its own errors instead.
+        """
         while True:
             take(await self._stream.receive(RECEIVE_BYTES_MAX))
 
     async def send(self, data: bytes) -> None:
-        """Write all of it. Cancellation: some of it may have been sent."""
+        """Write all of `data`. If this is cancelled, a part of it may have been sent."""
         await self._stream.send(data)
 
     def send_now(self, data: bytes) -> int:
-        """Write what the system takes without waiting, and return how many bytes that was. Not while `send` runs.
+        """Write as much as the socket takes without waiting, and return the number of bytes.
 
-        When `send` has returned, anyio's stream has nothing left that these bytes could overtake.
+        Do not call this while `send` runs. Once `send` has returned, anyio's stream holds no bytes that these could
+        overtake.
         """
-        if self._poller is None or sys.platform == "win32":  # there a socket is no file
+        if self._poller is None or sys.platform == "win32":  # on Windows a socket is not a file
             return 0
         try:
             return os.write(self._socket.fileno(), data)  # asyncio's socket has no `send`
-        except OSError:  # no room, or broken: the writer will find out which
+        except OSError:  # the socket is full or broken, and the writer will find out which
             return 0
 
 
 class SocketTransport(Transport):
-    """Reads from the socket next to anyio's stream, into one buffer for all that comes: a small answer costs a small object."""
+    """A transport that bypasses anyio's stream when it reads. One buffer is reused, so a small answer is cheap."""
 
     def __init__(self, stream: SocketStream, sockets: WatchedSockets, new_event: Callable[[], Event]) -> None:
         super().__init__(stream)
@@ -101,12 +107,12 @@ class SocketTransport(Transport):
             try:
                 if (data := self._read(source)) is not None:
                     take(data)
-            except Exception as error:  # for the task that waits below
+            except Exception as error:  # the task that waits below raises it
                 self._sockets.forget(source)
                 errors.append(error)
                 ended.set()
 
-        # A copy, because asyncio watches no socket that belongs to one of its streams.
+        # The socket is duplicated because asyncio refuses to watch one that belongs to one of its streams.
         with fromfd(self._socket.fileno(), self._socket.family, self._socket.type) as source:
             source.setblocking(False)
             self._sockets.watch(source, react)
@@ -118,7 +124,7 @@ class SocketTransport(Transport):
         raise errors[0]
 
     def _read(self, source: socket) -> bytes | None:
-        """None: there was nothing after all."""
+        """Return the bytes that have arrived, or None if the socket was not readable after all."""
         try:
             size = source.recv_into(self._buffer)
         except BlockingIOError:
@@ -130,10 +136,11 @@ class SocketTransport(Transport):
 
 @attrs.frozen
 class Loop:
-    """One event loop.
+    """The functions that the driver needs of one event loop.
 
-    `is_current`: whether the caller runs in it, and in the process that started it. `now` is in seconds. `spawn` starts a task that
-    belongs to no other. Tasks made with `ki_protected` functions leave Ctrl-C to the program.
+    `is_current` returns whether the caller runs in this loop, and in the process that started it. `now` returns
+    seconds. `spawn` starts a task that has no parent task. A task whose function went through `ki_protected` leaves
+    Ctrl-C to the program.
     """
 
     is_current: Callable[[], bool]
@@ -146,7 +153,7 @@ class Loop:
 
 
 def running_loop() -> Loop:
-    """The loop that the caller runs in."""
+    """Return the loop that the caller runs in."""
     trio = sys.modules.get("trio")  # a program that never imported trio does not run in it
     return _trio_loop() if trio is not None and trio.lowlevel.in_trio_run() else _asyncio_loop()
 
@@ -164,7 +171,7 @@ def _trio_loop() -> Loop:
         return Transport(stream)
 
     return Loop(
-        # A thread runs one loop at a time, and the client ends with it. A child of a fork has a copy that does not run.
+        # A thread runs one loop at a time, and the client ends with it. A forked child's copy of it does not run.
         is_current=lambda: get_ident() == thread and os.getpid() == process,
         now=current_time,
         new_event=TaskEvent,
@@ -202,7 +209,7 @@ class _AsyncioSockets:
 
 
 class _FutureEvent:
-    """asyncio.Event for a single task, in half the steps."""
+    """An event that only one task can wait for. It is cheaper than asyncio.Event."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._future: asyncio.Future[None] = loop.create_future()

@@ -1,6 +1,7 @@
-"""Look up the addresses of a host in a thread: getaddrinfo blocks while the DNS server is silent, and cannot be cancelled."""
+"""Look up the addresses of a host in a thread, because getaddrinfo can block for long and cannot be cancelled."""
 
-import encodings.idna  # noqa: F401 - getaddrinfo imports it at first use: a fork at that moment leaves the child a locked import
+# getaddrinfo would import this at its first use. After a fork at that moment, the child's import would stay locked.
+import encodings.idna  # noqa: F401
 from contextlib import suppress
 from socket import AI_NUMERICHOST, SOCK_STREAM, gaierror, getaddrinfo, socket, socketpair
 from threading import Thread
@@ -12,12 +13,12 @@ SocketAddress = tuple[int, tuple[Any, ...]]  # an address family, and what a soc
 
 
 class NameLookup:
-    """The addresses of a host that are still to be tried: immediately for an IP address, else when the thread has ended.
+    """The addresses of a host that have not been tried yet.
 
-    `error` says why there is none. While the thread runs there is a `signal`, which becomes readable when it ends; the driver then
-    closes it.
+    An IP address is available immediately. A name is looked up in a thread, and meanwhile `signal` is a socket that
+    becomes readable when the thread ends. The driver then closes it. If there is no address, `error` says why.
 
-    A look-up outlives the try that began it: a slow DNS server delays a connection, and does not prevent it.
+    A look-up outlives the try that began it, so a slow DNS server delays a connection but does not prevent it.
     """
 
     def __init__(self, address: str) -> None:
@@ -36,7 +37,7 @@ class NameLookup:
 
     @property
     def is_used_up(self) -> bool:
-        """Whether nothing is left to try, nor to wait for."""
+        """Whether no address is left to try, and none will come."""
         return self.signal is None and not self.addresses
 
     def close_signal(self) -> None:
@@ -47,14 +48,14 @@ class NameLookup:
     def _look_up(self, host: str, port: int, done: socket) -> None:
         try:
             self.addresses = _addresses(host, port)
-        except (OSError, ValueError) as error:  # ValueError: no name can be spelled so
+        except (OSError, ValueError) as error:  # ValueError means that it is not a valid host name
             self.error = error
         with done, suppress(OSError):  # the client may be closed
-            done.send(b".")  # closing would not be seen while a child of a fork holds a copy
+            done.send(b".")  # the driver would not notice a close while a forked child holds a copy
 
 
 def look_up(lookups: dict[str, NameLookup], address: str) -> NameLookup:
-    """The look-up of this address among those of a client, or a new one."""
+    """Return the client's look-up of this address. Start a new one if there is none, or if it is used up."""
     lookup = lookups.get(address)
     if lookup is None or lookup.is_used_up:
         lookup = lookups[address] = NameLookup(address)

@@ -1,8 +1,7 @@
-"""Wait for sockets in the thread of the caller, and react.
+"""Wait for sockets in the thread of the caller, and call a function for each one that is ready.
 
-The selectors module does the same, but takes twice the processor time for each wait of a single caller.
-
-Not epoll or kqueue: those live in the kernel, and a fork would leave one of them to two processes.
+The selectors module does the same, but takes twice the processor time for each wait of a single caller. epoll and
+kqueue are avoided because their state is in the kernel, so that a parent and its forked child would share it.
 """
 
 import select
@@ -19,9 +18,9 @@ SELECT_S_MAX: Final = 0.2  # On Windows, Ctrl-C takes effect only when `select` 
 
 
 class Poller:
-    """Sockets, and what to call when each of them is ready, or broken.
+    """A set of sockets, each with a function to call when it is ready or broken.
 
-    An interrupt may come between any two steps. Invariant: each registered socket has its reaction.
+    An interrupt can come between any two steps. Invariant: each registered socket has its function.
     """
 
     def __init__(self) -> None:
@@ -33,24 +32,22 @@ class Poller:
         return sock.fileno() in self._reactions
 
     def watch(self, sock: socket, react: React, *, read: bool = True, write: bool = False) -> None:
-        """A second time for the same socket replaces the first."""
+        """Call `react` whenever the socket is ready. This replaces an earlier `watch` of the same socket."""
         events = (select.POLLIN if read else 0) | (select.POLLOUT if write else 0)
         self._reactions[sock.fileno()] = events, react
         self._poll.register(sock, events)
 
     def forget(self, sock: socket) -> None:
-        """Before it is closed. Does nothing for a socket that is not watched."""
+        """Stop watching the socket, if it is watched. Call this before you close it."""
         if sock in self:
             with suppress(KeyError):  # an interrupt came before it was registered
                 self._poll.unregister(sock)
             del self._reactions[sock.fileno()]
 
     def wait(self, seconds: float) -> bool:
-        """Call the reactions of the sockets that are ready; False if none was in time."""
+        """Wait up to `seconds`, and call the functions of the sockets that are ready. Return whether there were any."""
         wait_ms = ceil(seconds * 1000)
-        if (
-            self._is_waiting
-        ):  # a signal handler makes a call while its thread waits here, and poll objects allow no second wait
+        if self._is_waiting:  # a signal handler makes a call during a wait, and a poll object allows only one
             ready = self._copy().poll(wait_ms)
         else:
             try:
@@ -71,7 +68,7 @@ class Poller:
 
 
 class SelectPoller(Poller):
-    """The same with select(2), for where `select.poll` is missing: on Windows, and under eventlet."""
+    """A poller that uses select(2), because `select.poll` is missing on Windows and under eventlet."""
 
     def __init__(self) -> None:
         self._watched: dict[int, tuple[bool, bool, React]] = {}
@@ -107,5 +104,5 @@ class SelectPoller(Poller):
 
 
 def new_poller() -> Poller:
-    """Return the poller that works now: eventlet may remove `select.poll` after this module was imported."""
+    """Return a poller that works now. eventlet may remove `select.poll` after this module was imported."""
     return Poller() if hasattr(select, "poll") else SelectPoller()

@@ -1,9 +1,10 @@
-"""The sockets of a blocking client in one process, and the core that they belong to.
+"""Own the sockets of a blocking client in one process, and connect them to its core.
 
-Only `poll` blocks, and ends when the core wants to be woken. So the time of a call also covers looking up a name and trying
-several addresses. An address that does not answer is given up with its connection, and the next try begins after it.
+Only the wait for the poller blocks, and it ends when the core's next timer is due. So the timeout of a call also covers
+looking up a name and trying several addresses. If an address does not answer, its connection is given up, and the next
+try begins with the following address.
 
-The caller holds `lock`: one thread at a time.
+The caller holds `lock`, so only one thread is here at a time.
 """
 
 import threading  # Its names are looked up late, because eventlet may replace them after this import.
@@ -30,16 +31,15 @@ from bankd.wire.frames import sole_response
 
 T = TypeVar("T")
 
-RECEIVE_BYTES_MAX: Final = (
-    64 * 1024
-)  # the C library gets memory for more from the kernel each time, which takes longer than the call
-WAIT_S_MAX: Final = 3600.0  # the system takes no infinite wait; the core wants to be woken long before
+# For a larger read, the C library would ask the kernel for memory each time, which takes longer than the call.
+RECEIVE_BYTES_MAX: Final = 64 * 1024
+WAIT_S_MAX: Final = 3600.0  # the system refuses an infinite wait; the core's timers are due long before
 INTERRUPTED: Final = "a call in a signal handler failed meanwhile: ask for the status with the same id"
 
 
 @attrs.define(eq=False)
 class _LoneCall:
-    """A call that the core does not know of. In the end it has either its answer, or is `pending` in the core."""
+    """A call that was sent without the core. It ends with the `body` of its answer, or as `pending` in the core."""
 
     connection: Connection
     call: Call[Any]
@@ -51,28 +51,29 @@ class _LoneCall:
 
 
 class Sockets:
-    """Made without a system call: nothing exists that a child of a fork could inherit until the first call."""
+    """The sockets of one client. None is opened before the first call, so until then a fork copies none."""
 
     def __init__(self, options: ClientOptions) -> None:
         self.core = ClientCore(options, random_bytes=urandom)
-        self.lock = threading.RLock()  # an iterator that gives run_many its batches may make calls
-        # A lock of its own: making an id must not wait for another thread's call. A signal handler that pays may interrupt its holder.
+        self.lock = threading.RLock()  # reentrant, because the iterator given to transfer_many may make calls
+        # Ids have their own lock, so that making one never waits for another thread's call. It is reentrant because a
+        # signal handler that makes a transfer may interrupt its holder.
         self.ids_lock = threading.RLock()
         self._options = options
         self._sockets: dict[Connection, socket] = {}
-        self._unsent: dict[Connection, memoryview] = {}  # of the connected ones
+        self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
         self._opening: Connection | None = None  # the core opens one at a time
-        self._lookups: dict[str, NameLookup] = {}  # by address; what one try left of a name is the next one's
+        self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
         self._lone: _LoneCall | None = None  # while it waits for its answer
 
     def reopened(self) -> "Sockets":
-        """New ones for the same client, which means the cluster that these have spoken to."""
+        """Return new sockets for the same client. They accept only the cluster that these have spoken to."""
         return Sockets(attrs.evolve(self._options, cluster_id=self.core.cluster_id))
 
     def acquire(self, timeout_s: float) -> None:
-        """Wait until no other thread is in a call; `lock` must be released then. Raises DeadlineExceeded."""
-        if self.lock.acquire(blocking=False):  # mostly
+        """Wait until no other thread is in a call. The caller must release `lock`. Raises DeadlineExceeded."""
+        if self.lock.acquire(blocking=False):  # the usual case, and cheaper without a timeout
             return
         if not self.lock.acquire(timeout=max(min(timeout_s, threading.TIMEOUT_MAX), 0.0)):
             raise lock_timeout()
@@ -89,7 +90,7 @@ class Sockets:
         self._lookups.clear()
 
     def close_inherited(self) -> None:
-        """Close our copies of what a parent process has open. Its connections stay open: nothing is sent, and none is shut down."""
+        """Close our copies of the parent's sockets. Nothing is sent or shut down, so its connections stay open."""
         for inherited in self._sockets.values():
             inherited.close()
         for lookup in self._lookups.values():
@@ -100,13 +101,14 @@ class Sockets:
     async def run(self, call: Call[T], deadline: float) -> T:
         """Make one call, and wait for its result.
 
-        Most calls are alone, their connection stands, and the next thing that comes is the answer. The core would have nothing to decide, and take
-        half of the time. So such a call is made here, and handed over to the core when anything else happens: an error, silence, another frame,
-        a full socket, or a call of a signal handler.
+        Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
+        nothing to decide for such a call, so it is sent and read here, which saves much of its processor time. It is
+        handed over to the core as soon as anything else happens: an error, silence, another frame, a full socket, or a
+        call from a signal handler.
         """
         pending: Pending[T] | None = None
         lone: _LoneCall | None = None
-        is_answered = False  # before that, a BankError is that of a call in a signal handler
+        is_answered = False  # until then, a BankError can only come from a call in a signal handler
         try:
             self._take_in()
             now = time.monotonic()
@@ -145,7 +147,7 @@ class Sockets:
             raise
 
     def _hand_over(self) -> None:
-        """Let the core know of the lone call, if there is one."""
+        """Hand the lone call over to the core, if there is one."""
         lone, self._lone = self._lone, None
         if lone is not None:
             lone.pending = self.core.sent(lone.connection, lone.call, lone.call_id, lone.deadline, lone.sent_at)
@@ -157,24 +159,24 @@ class Sockets:
         return self.core.submit(call, now + timeout_s, now)
 
     def _take_in(self) -> None:
-        """Read what came since the last call: a node that has ended since must not be asked."""
+        """Read what has arrived since the last call, so that nothing is sent on a connection that has ended."""
         if self._lone is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
             self.flush()
 
     async def wait(self, pending: Pending[T]) -> None:
-        """Wait until the call is done, in this thread. After an exception such as KeyboardInterrupt it must be cancelled."""
+        """Block until the call is done. After an exception such as KeyboardInterrupt, the caller must `cancel` it."""
         self.flush()
         while not pending.done:
             self.poll(WAIT_S_MAX)
             self.flush()
 
     def cancel(self, pendings: Iterable[Pending[T]]) -> None:
-        """Forget calls that an exception cut short: Ctrl-C, or an invalid row after valid ones.
+        """Forget calls that an exception has cut short, such as Ctrl-C or an invalid row after valid ones.
 
-        An interrupt may have come in the middle of a frame, or between the core's wish and its fulfilment. So all connections are closed, too.
-        That also informs the nodes that the caller no longer waits.
+        An interrupt may have come in the middle of a frame, or before an action of the core was carried out. So all
+        connections are closed, too. That also tells the nodes that the caller no longer waits.
         """
         now = time.monotonic()
         for pending in pendings:
@@ -203,7 +205,7 @@ class Sockets:
                     self._drop(action.connection)
 
     def poll(self, wait_s_max: float) -> None:
-        """Wait for a socket, the core's `wake_at` or `wait_s_max` seconds, whichever comes first."""
+        """Wait until a socket is ready, the core's `wake_at` has come, or `wait_s_max` seconds have passed."""
         wait_s = min(self.core.wake_at - time.monotonic(), wait_s_max)
         self._poller.wait(wait_s if wait_s > 0.0 else 0.0)
         now = time.monotonic()
@@ -231,7 +233,7 @@ class Sockets:
             self._try_next_address(self._opening, lookup)
 
     def _try_next_address(self, connection: Connection, lookup: NameLookup) -> None:
-        """Connect to the next address of the name, or say why the last one failed."""
+        """Connect to the next address of the name. If none is left, tell the core why the last one failed."""
         while lookup.addresses:
             family, address = lookup.addresses.pop(0)
             connection.has_more_addresses = bool(lookup.addresses)
@@ -251,7 +253,7 @@ class Sockets:
         self.core.disconnected(connection, describe(lookup.error), time.monotonic())
 
     def _connected(self, connection: Connection, lookup: NameLookup) -> None:
-        """The system has connected the socket, or failed to."""
+        """Handle the end of a connection attempt, which may have failed."""
         sock = self._sockets[connection]
         if error := sock.getsockopt(SOL_SOCKET, SO_ERROR):
             lookup.error = OSError(error, strerror(error))
@@ -262,14 +264,14 @@ class Sockets:
         self._poller.watch(sock, partial(self._read, connection))
         self._unsent[connection] = memoryview(b"")
         self._opening = None
-        del self._lookups[connection.address]  # the next connection looks it up again: it may have moved
+        del self._lookups[connection.address]  # the host may move, so the next connection looks it up again
         self.core.connected(connection)
 
     def _drop(self, connection: Connection) -> None:
         if connection is self._opening:
             self._opening = None
         if connection in self._sockets:
-            with suppress(OSError):  # not connected, or no more
+            with suppress(OSError):  # it is not connected
                 # Closing is not enough while a child of a fork holds a copy.
                 self._sockets[connection].shutdown(SHUT_RDWR)
             self._close_socket(connection)
@@ -279,12 +281,12 @@ class Sockets:
         if sock := self._sockets.get(connection):
             self._poller.forget(sock)
             sock.close()
-            del self._sockets[connection]  # last: after an interrupt it is closed again
+            del self._sockets[connection]  # comes last, so that the close is repeated after an interrupt
 
     # Connections
 
     def _write(self, connection: Connection) -> None:
-        """Send what there is. If the socket takes only a part, its room is waited for too."""
+        """Send the connection's output. If the socket takes only a part, the poller waits until it has room."""
         left_over = self._unsent[connection]
         if data := left_over or self.core.bytes_to_send(connection, time.monotonic()):
             self._send(connection, data)
@@ -306,19 +308,19 @@ class Sockets:
         self.core.disconnected(connection, why, time.monotonic())
 
     def _keep_unsent(self, connection: Connection, unsent: memoryview) -> None:
-        """The socket is full, or was."""
+        """Keep the bytes that a full socket did not take, and wait for room as long as there are any."""
         if self._unsent[connection] and len(unsent) < len(self._unsent[connection]):
             connection.progressed(time.monotonic())
         self._unsent[connection] = unsent
         self._poller.watch(self._sockets[connection], partial(self._read, connection), write=bool(unsent))
         if not unsent:
-            self._write(connection)  # what came after it
+            self._write(connection)  # output that was queued meanwhile
 
     def _read(self, connection: Connection) -> None:
         try:
             data = self._sockets[connection].recv(RECEIVE_BYTES_MAX)
         except BlockingIOError:
-            return  # only its room to write was there
+            return  # the socket was only ready for writing
         except OSError as error:
             self._disconnected(connection, describe(error))
             return

@@ -1,8 +1,9 @@
 """Make the calls of a blocking client in the thread of the caller.
 
-Nothing happens between calls: an idle client costs nothing, and learns at its next call that a connection broke.
+Nothing happens between calls. An idle client costs nothing, and notices a broken connection at its next call.
 
-The methods that a call waits in are coroutines, as those of the async driver, but they wait for sockets themselves (bank_operations.py).
+The waiting methods are coroutines like those of the async driver, so that both clients can share their methods
+(bank_operations.py). They never suspend, because they block on the sockets themselves.
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
@@ -32,16 +33,16 @@ T = TypeVar("T")
 
 
 class SyncDriver:
-    """One caller at a time; others wait, within their own time.
+    """The driver serves one thread at a time. Other threads wait for it, at most until their own timeout.
 
-    A child of a fork begins with its own sockets and locks, at its first call: those of the parent may be in use there, by
-    threads that the child does not have.
+    A forked child makes its own sockets and locks at its first call. Those of the parent may be in use by threads that
+    the child does not have.
     """
 
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
         self._ids = IdSource(urandom, time.time_ns)
-        self._sockets = {getpid(): Sockets(options)}  # by process; of another one only until the first call
+        self._sockets = {getpid(): Sockets(options)}  # by process id; a child drops its parent's at its first call
 
     async def __aenter__(self) -> Self:
         self.open()
@@ -62,7 +63,7 @@ class SyncDriver:
         self.close()
 
     def open(self) -> None:
-        """Begin again after `close`."""
+        """Make the driver usable again after `close`."""
         ours = self._ours()
         if ours.core.closed:
             self._sockets[getpid()] = ours.reopened()
@@ -93,7 +94,7 @@ class SyncDriver:
         return time.monotonic()
 
     async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251 - in the thread of the caller, as all here
+        time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
 
     async def run(self, call: Call[T], timeout_s: float) -> T:
         ours = self._ours()
@@ -101,7 +102,7 @@ class SyncDriver:
         try:
             ours.acquire(timeout_s)
             return await ours.run(call, give_up_at)
-        finally:  # here and not in a function of ours, at whose beginning an interrupt could come
+        finally:  # this is not a function of its own, because an interrupt could come when that is entered
             try:
                 ours.lock.release()
             except RuntimeError:
@@ -121,7 +122,7 @@ class SyncDriver:
         return transfer
 
     async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
-        """The time of the first batch includes waiting for other threads."""
+        """Send the batches. The time spent waiting for other threads counts against the first one."""
         ours = self._ours()
         give_up_at = time.monotonic() + timeout_s
         try:
@@ -130,7 +131,7 @@ class SyncDriver:
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
             return await send_batches(ours, batches, chain([give_up_at - time.monotonic()], repeat(timeout_s)))
-        finally:  # as above
+        finally:  # as in `run`
             try:
                 ours.lock.release()
             except RuntimeError:
@@ -140,11 +141,15 @@ class SyncDriver:
         return in_threads(lambda function: run_blocking(function()), functions)
 
     def _ours(self) -> Sockets:
-        """Those of this process."""
+        """Return the sockets of this process."""
         return self._sockets.get(getpid()) or self._begin_in_child()
 
     def _begin_in_child(self) -> Sockets:
-        """Threads of the child may meet here, and no lock that was copied can be relied on: the dictionary lets one of them win."""
+        """Replace the parent's sockets with new ones, at the first call after a fork.
+
+        Several threads of the child may get here at once, and a lock that the fork copied may be held forever. So the
+        atomic operations of the dictionary decide which thread wins.
+        """
         process = getpid()
         for parent, theirs in list(self._sockets.items()):
             if parent != process:
@@ -158,7 +163,10 @@ class SyncDriver:
 
 
 def in_threads(function: Callable[[S], T], items: Sequence[S]) -> list[T]:
-    """Call a blocking function for all items at the same time, and return the results in their order. Ctrl-C does not wait for the threads."""
+    """Call a blocking function for all items concurrently, and return the results in order.
+
+    The threads are daemons, so Ctrl-C does not wait for them.
+    """
     results: dict[int, T] = {}
 
     def call(number: int) -> None:

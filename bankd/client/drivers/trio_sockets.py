@@ -1,7 +1,7 @@
-"""Wait for the sockets of all clients in one event loop of trio.
+"""Wait for the sockets of all clients in one trio event loop.
 
-A program may have many clients, each with its connection. A task of trio that is woken for each answer costs as much as all else that a client
-does for a call. So one task waits for all of them, through a selector, and reads what has come on each.
+A program may have many clients, each with its own connection. Waking a trio task for each answer costs as much as the
+rest of a call. So one task waits for all sockets through a selector, and reads from those that are ready.
 """
 
 from collections.abc import Callable
@@ -11,28 +11,28 @@ from typing import Final
 
 from trio import lowlevel
 
-CAN_WATCH: Final = hasattr(DefaultSelector, "fileno")  # not on Windows: trio cannot wait for its selector
+CAN_WATCH: Final = hasattr(DefaultSelector, "fileno")  # false on Windows, where trio cannot wait for the selector
 
 
 class WatchedSockets:
-    """Sockets, and what to call when each of them can be read or has ended."""
+    """A set of sockets, each with a function to call when it is readable or has ended."""
 
     def __init__(self) -> None:
         self._selector = DefaultSelector()
         self._reactions: dict[int, Callable[[], None]] = {}
 
     def watch(self, sock: socket, react: Callable[[], None]) -> None:
-        """`react` raises nothing."""
+        """Call `react` whenever the socket is readable. `react` must not raise."""
         self._selector.register(sock, EVENT_READ)
         self._reactions[sock.fileno()] = react
 
     def forget(self, sock: socket) -> None:
-        """Before it is closed."""
+        """Stop watching the socket. Call this before you close it."""
         self._selector.unregister(sock)
         del self._reactions[sock.fileno()]
 
     async def run(self) -> None:
-        """Until the event loop ends."""
+        """Call the functions of readable sockets until the event loop ends."""
         while True:
             await lowlevel.wait_readable(self._selector)
             for key, _events in self._selector.select(0):
@@ -44,7 +44,7 @@ _of_loop: Final = lowlevel.RunVar[WatchedSockets]("bankd.client.trio_sockets")
 
 
 def watched_sockets() -> WatchedSockets:
-    """Those of this event loop."""
+    """Return the watched sockets of this event loop. The first call starts the task that waits for them."""
     try:
         return _of_loop.get()
     except LookupError:
@@ -55,7 +55,7 @@ def watched_sockets() -> WatchedSockets:
 
 
 class TaskEvent:
-    """trio.Event for a single task, in a third of the steps."""
+    """An event that only one task can wait for. It is cheaper than trio.Event."""
 
     __slots__ = ("_is_set", "_task")
 
