@@ -1,9 +1,10 @@
 """A file of changes that grows: CSV or JSON lines, one change in a line.
 
-Each line has the position of its change. So an incomplete file shows where it ends, and the next run continues after its last complete line.
-Ids, memos and references have no control characters, so no line breaks.
+Each line has the position of its change. So an incomplete file shows where it ends, and the next run continues after
+its last complete line. Ids, memos and references have no control characters, so no line breaks.
 
-Invariant: between two calls of `write` the file ends with a whole line, unless the process or the machine ended in between.
+Invariant: between two calls of `write` the file ends with a whole line, unless the process or the machine ended in
+between.
 """
 
 import csv
@@ -85,9 +86,9 @@ class ExportFile:
     """`first_line` and `last_line` are whole ones that the file has already, empty if it has no change yet."""
 
     def __init__(self, stream: BinaryIO, lines: Lines, *, replace: bool) -> None:
-        """Read where the file ends, and change nothing before the first `write`. `replace`: it is written from the beginning.
+        """Find where the file ends. Nothing is changed before the first `write`.
 
-        Raises NotContinuable: something else is in it.
+        With `replace`, the file is written from the beginning. Raises NotContinuable if it is not an export.
         """
         self._stream = stream
         self._lines = lines
@@ -116,9 +117,9 @@ class ExportFile:
             self._check_order(len(head), start, whole)
 
     def _check_order(self, begin: int, start: int, tail: bytes) -> None:
-        """Raise NotContinuable if the file was sorted: its last line is then not the newest. `tail`: its last lines, from `start` on.
+        """Raise NotContinuable if the file was sorted, because its last line is then not the newest.
 
-        Of a large file, some lines in all its parts show this.
+        `tail` has its last lines, from offset `start` on. Of a large file, only some lines from all its parts are read.
         """
         last_lines, samples = tail.splitlines(), []
         if start > begin:
@@ -132,7 +133,7 @@ class ExportFile:
             raise NotContinuable("its lines were put into another order")
 
     def write(self, rows: Sequence[Row]) -> None:
-        """The first time, this also removes a line that was cut short, and writes the names of the columns if they are missing."""
+        """Append rows. The first call also removes an incomplete last line, and writes the header if it is missing."""
         if not self._has_begun:
             self._has_begun = True
             self._stream.truncate(self._stream.seek(self._end))

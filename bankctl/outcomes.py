@@ -1,7 +1,7 @@
 """The outcome of a transfer in words, with the cause of a refusal.
 
-A refusal stays recorded, so its text names the cause at that time. An older node does not say which account was missing. The
-log shows it: an account that was opened after the transfer did not exist then. Accounts are never closed.
+A refusal stays recorded, so its text names the cause at that time. An older node does not say which account was
+missing. The log shows it: an account that was opened after the transfer did not exist then. Accounts are never closed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,9 +10,10 @@ from typing import Final
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
-from bankctl.printing.columns import Kind, Row
+from bankctl.printing.columns import INT, Column, Kind, Row
 from bankd.client import Transfer
-from bankd.core.columns import values_of
+from bankd.core import columns
+from bankd.core.versions import REVERSALS_SINCE
 from bankd.errors import BankError
 from bankd.types import TransferStatus
 from bankd.units import format_money
@@ -55,10 +56,10 @@ def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mappin
 
 
 def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
-    """Which of two accounts, by where they were opened, a transfer at `index` did not find.
+    """Return which of two accounts a transfer at `index` did not find. `opened` has the index that opened each.
 
-    Commands of one log entry share its index. An account with the transfer's own may have been there or not: it was missing if
-    the other one was there for certain.
+    Commands of one log entry share its index, so an account of the same entry may have been opened before or after the
+    transfer. It was missing if the other account certainly existed.
     """
     missing = [account for account, at in opened.items() if at is None or at > index]
     same_entry = [account for account, at in opened.items() if at == index]
@@ -81,6 +82,16 @@ def outcome(done: Transfer, missing: tuple[str, ...] = ()) -> str:
     return f"{WORDS[done.status]}{cause}"
 
 
+def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) -> list[Column]:
+    """Return optional columns of a transfer. `text` is the kind of those that do not hold numbers.
+
+    Memo, reference and reverses have their place in the middle of most results. `later` asks for those that came after
+    them, which belong at the end, so that no released column moves.
+    """
+    chosen = [one for one in columns.OPTIONAL if (one.since > REVERSALS_SINCE) == later]
+    return [Column(one.name, INT if one.kind is columns.Kind.NUMBER else text, aside=aside) for one in chosen]
+
+
 def row_of(transfer: Transfer) -> Row:
     """Return the values of a transfer by column. Each command prints those of its own columns."""
     is_recorded = transfer.status is not TransferStatus.UNKNOWN
@@ -97,5 +108,5 @@ def row_of(transfer: Transfer) -> Row:
         "missing": ",".join(transfer.missing) or None,
         "reversed": transfer.reversed or None,
         "reversals": ",".join(transfer.reversals) or None,
-        **values_of(transfer),
+        **columns.values_of(transfer),
     }

@@ -1,23 +1,24 @@
-"""Under which id each payment of a file goes out, so that no payment is made twice. Pure, but for what it asks the ledger.
+"""Choose the id of each payment of a file, so that no payment is made twice. The only I/O is to ask the ledger.
 
-A row that names no id gets one from the payments of its file, as they were read: "batch-", 32 hex digits, and a number. The
-same payments have the same ids in any encoding, with any separators, in any order of rows or columns, and in CSV as in JSON
-lines. So a file that was cut short is sent again to continue, and a file that was sent before moves nothing. Two equal rows of one
-file have two numbers and are two payments. The ids belong to the file as a whole: with one row changed, all are new.
-Otherwise an ordinary payment of another day, in another file, would be taken for this one. `run` names a run that pays on
-purpose what was paid before.
+A row that names no id gets one from the payments of its file, as they were read: "batch-", 32 hex digits, and a number.
+The same payments have the same ids in any encoding, with any separators, in any order of rows or columns, and in CSV as
+in JSON lines. So a file that was cut short is sent again to continue, and a file that was sent before moves nothing.
+Two equal rows of one file have two numbers and are two payments. The ids belong to the file as a whole: with one row
+changed, all are new. Otherwise an ordinary payment of another day, in another file, would be taken for this one. `run`
+names a run that pays on purpose what was paid before.
 
-Version 0.1.0 made ids from the bytes of the file, and took account names and ids with the spaces around them. What it recorded
-still counts:
-- Its id of the first row without one shows whether it sent this very file. It sent rows in order, a thousand in one request, so
-  that row was decided before any later one, if only by a refusal. If it is on record, the whole file goes out under
-  the old ids, and the ledger prevents a second payment.
+Version 0.1.0 made ids from the bytes of the file, and took account names and ids with the spaces around them. What it
+recorded still counts:
+- Its id of the first row without one shows whether it sent this very file. It sent rows in order, a thousand in one
+  request, so that row was decided before any later one, if only by a refusal. If it is on record, the whole file goes
+  out under the old ids, and the ledger prevents a second payment.
 - An id that `tidy` changed is asked for as it was typed. If it is on record, the row goes out as it was recorded.
-- An id without spaces may have been recorded with one in front, which was removed from the file since. The program that wrote
-  the file put it into every row or into none, so the first and the last id show whether to ask for the others.
+- An id without spaces may have been recorded with one in front, which was removed from the file since. The program that
+  wrote the file put it into every row or into none, so the first and the last id show whether to ask for the others.
 - A row that was refused because there is no account " bob" is sent to "bob" under a new id: a refused id never pays.
-Not recognised are a file without ids that 0.1.0 sent and that was saved in another form since, and ids that lost other spaces than
-one in front.
+
+Two cases are not recognised: a file without ids that 0.1.0 sent and that was saved in another form since, and ids that
+lost other spaces than one in front.
 
 The first builds of 0.2.0 read some cells in another way (`reading`). What they recorded counts, too:
 - Ids are computed from the former reading. So the same bytes have the same ids in both programs, and the ledger
@@ -118,7 +119,7 @@ def recorded_under(
 
 
 def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int, Transfer]:
-    """By place, what is on record under the id of a payment with a space in front, and not under the id itself."""
+    """Return, by place, the transfers that are on record only under a payment's id with a space in front."""
     written = [
         place
         for place, row in enumerate(payments)
@@ -133,7 +134,7 @@ def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int
 
 
 def again(payment: Payment, request: TransferRequest, first: Transfer, new_id: str) -> TransferRequest:
-    """How to send a payment whose old id is on record, as `first`."""
+    """Return the request for a payment whose old id is on record. `first` is what was recorded."""
     if not is_same_payment(payment, request, first):
         # The ledger says so, unless the id was nothing but spaces, and so is none.
         return attrs.evolve(request, tx_id=first.tx_id) if payment.tx_id else request
@@ -194,7 +195,7 @@ def former_accounts(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str,
 
 
 def literal_names(payments: Sequence[Payment], ledger: Ledger) -> Collection[str]:
-    """The account names that are meant exactly as they were typed, spaces and all, because there is such an account."""
+    """Return the account names that are meant exactly as typed, with their spaces, because such an account exists."""
     meant = {typed: name for payment in payments for _, typed, name in changed_names(payment)}
     literal = ledger.accounts(meant)
     twins = ledger.accounts({meant[typed] for typed in literal})
@@ -210,7 +211,7 @@ def literal_names(payments: Sequence[Payment], ledger: Ledger) -> Collection[str
 
 
 def changed_names(payment: Payment) -> list[tuple[str, str, str]]:
-    """Column, typed name and tidy name of the accounts that `tidy` changed."""
+    """Return the column, the typed name and the tidy name of each account that `tidy` changed."""
     if payment.typed is None:
         return []
     names = (("from", payment.typed.source, payment.source), ("to", payment.typed.target, payment.target))
@@ -297,7 +298,7 @@ def refuse_forgotten_texts(payments: Sequence[Payment], run: str | None, ledger:
 
 
 def prefix_on_record(payments: Sequence[Payment], content: bytes, ledger: Ledger) -> str | None:
-    """How the ids begin that 0.1.0 gave to the rows of this file, if it sent the file."""
+    """Return the prefix of the ids that 0.1.0 gave to the rows of this file, or None if it did not send the file."""
     first = next((row for row in payments if not (row.typed.tx_id if row.typed else row.tx_id)), None)
     if first is None:
         return None

@@ -1,7 +1,8 @@
-"""One payment of a file. Pure.
+"""One payment of a batch file, and its validation. This module does no I/O.
 
-The ledger compares ids byte by byte, so an account may really be called " bob". Therefore a payment keeps its values as they
-were typed, too, where `tidy` changed one. Before anything is sent, `ids` asks the ledger whether the account or the id exists as typed.
+The ledger compares ids byte by byte, so an account may really be called " bob". If `tidy` changed a value, the payment
+therefore also keeps it as it was typed. Before anything is sent, `ids` asks the ledger whether the account or the id
+exists as typed.
 """
 
 from typing import Final
@@ -56,7 +57,7 @@ class Payment:
 
 
 def fault_of(payment: Payment) -> str | None:
-    """Why the ledger would not take this payment, whatever the balances are, and in which column."""
+    """Return why the ledger would refuse this payment whatever the balances are, and in which column, or None."""
     for column, account in (("from", payment.source), ("to", payment.target)):
         if not account:
             return f"{column}: an account is missing"

@@ -1,15 +1,18 @@
-"""Read a file of payments: every row is checked, and every fault named with its line and column, before anything is sent. Pure.
+"""Read a file of payments. This module does no I/O.
 
-Two forms. CSV names its columns (from, to, amount, and tx_id, memo, reference and reverses if wanted) and has decimal amounts, as people write them; JSON
-lines hold objects with the same keys and amounts in minor units, as programs write them.
+Every row is checked before anything is sent, and every fault is reported with its line and column.
 
-Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same payments, or
-a fault. What has two meanings is a fault.
+A CSV file names its columns (from, to, amount, and optionally tx_id and the optional columns of a transfer), and has
+decimal amounts, as people write them. JSON lines hold objects with the same keys, and amounts in minor units, as
+programs write them.
 
-Of a file that `bankctl export`, `watch` or `history` wrote, the transfers that moved money are the payments, with
-the same ids and accounts.
+Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
+payments, or a fault. A value that has two possible meanings is a fault.
 
-Limits: `FILE_BYTES_MAX`; the file is held in memory, in all about 600 bytes a row.
+In a file that `bankctl export`, `watch` or `history` wrote, the payments are the transfers that moved money. They keep
+their ids and accounts.
+
+Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes about 600 bytes for each row.
 """
 
 import json
@@ -61,7 +64,9 @@ class BatchInvalid(Exception):
 def read_batch(
     content: bytes, file_format: str, *, code_page: str | None = None, ignored: Collection[str] = ()
 ) -> list[Payment]:
-    """All payments of the file. `code_page` is that of a file that is not Unicode, `ignored` names columns to pass over.
+    """Return all payments of the file.
+
+    `code_page` is the encoding of a file that is not Unicode. `ignored` names the columns to skip.
 
     Raises:
       BatchInvalid: with every fault that was found.
@@ -72,7 +77,10 @@ def read_batch(
 def read_content(
     content: bytes, code_page: str | None, read: Callable[[str], list[T]], is_ascii: Callable[[T], bool]
 ) -> list[T]:
-    """What `read` finds in the text of the file. `is_ascii`: whether all that counts in a row is. Raises BatchInvalid."""
+    """Decode the file, and return the rows that `read` finds in it. Raises BatchInvalid.
+
+    A file in an unknown encoding is accepted if `is_ascii` is true for all its rows.
+    """
     try:
         return read(decode(content, code_page))
     except NotText as error:
@@ -160,7 +168,10 @@ def has_records(text: str, *, is_csv: bool) -> bool:
 
 
 def has_moved_money(cells: Cells) -> bool:
-    """Whether this row of `RECORDED` is a payment between accounts. Raises ValueError: it does not say so, or has lost its id."""
+    """Return whether this row of `RECORDED` is a payment between two accounts.
+
+    Raises ValueError if the row has no status or no id.
+    """
     if cells[0] == OPENING_ACCOUNT:
         return False
     tx_id, status = cells[len(REQUIRED)], cells[len(COLUMNS)]
@@ -229,7 +240,7 @@ def csv_amount(cell: object) -> int:
 
 
 def json_amount(cell: object) -> int:
-    """Minor units as a JSON number or, as 64-bit numbers are written, as text."""
+    """Return an amount in minor units. It may be a JSON number, or a text, as 64-bit numbers often are."""
     amount = int(cell) if isinstance(cell, str) and cell.isascii() and cell.isdigit() and len(cell) <= 19 else cell
     if not isinstance(amount, int) or isinstance(amount, bool):
         shown = json.dumps(cell)
@@ -240,7 +251,7 @@ def json_amount(cell: object) -> int:
 
 
 def check(payments: Sequence[Payment]) -> Iterator[Fault]:
-    """What the ledger would not take, and ids that name two payments."""
+    """Yield a fault for each payment that the ledger would not accept, and for each id that names two payments."""
     for begin in range(0, len(payments), CHECKED_ROWS):
         rows = payments[begin : begin + CHECKED_ROWS]
         ids, sources = [row.tx_id or "none" for row in rows], [row.source for row in rows]

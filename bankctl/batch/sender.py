@@ -1,9 +1,10 @@
 """Send the transfers of a batch in chunks, in order, and give the outcome of each row.
 
-Sending stops if the cluster fails, the time is up, or the user presses Ctrl-C. The other rows are then reported as not sent.
+Sending stops if the cluster fails, the time is up, or the user presses Ctrl-C. The other rows are then reported as not
+sent.
 
-A payment was made before if its log index is not newer than the log was before the first row was sent. This needs no clock, and a payment that
-the client repeats because an answer was lost does not look like an old one.
+A payment was made before if its log index is not newer than the log was before the first row was sent. This needs no
+clock, and a payment that the client repeats because an answer was lost does not look like an old one.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,8 +15,8 @@ import attrs
 from bankctl.batch.tally import IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
-from bankctl.outcomes import STATUS, WORDS, find_missing, row_of
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, optional_columns, to_cells
+from bankctl.outcomes import STATUS, WORDS, find_missing, optional_columns, row_of
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, Row, to_cells
 from bankd.client import Transfer, TransferRequest
 from bankd.core.columns import BY_NAME
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
@@ -132,7 +133,7 @@ def numbered_row(number: int, transfer: Transfer, missing: Sequence[str], *, is_
 
 
 def word_of(transfer: Transfer, *, is_repeated: bool) -> str:
-    """The outcome in a few words."""
+    """Return the outcome in a few words."""
     if transfer.status is _UNKNOWN and transfer.error:
         return error_words(transfer.error.reason)
     if not is_repeated:

@@ -1,6 +1,7 @@
 """`batch --dry-run`: what would become of the payments of a file, as of one log index. Nothing is sent.
 
-The ledger's own rules decide, in this process: row after row, so a payment may spend what an earlier row of the file has brought.
+The ledger's own rules decide, in this process: row after row, so a payment may spend what an earlier row of the file
+has brought.
 """
 
 import math
@@ -16,8 +17,8 @@ from bankctl.batch.tally import SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
 from bankctl.lookups import Lookups
-from bankctl.outcomes import outcome
-from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old, optional_columns
+from bankctl.outcomes import optional_columns, outcome
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
 from bankctl.printing.output import Listing, Record
 from bankd.client import Transfer, TransferRequest
 from bankd.client.dry_run import DryRun
@@ -111,8 +112,9 @@ def decide(
 def sample(ids: Sequence[str]) -> Sequence[str]:
     """Return some of the ids that a file without ids gets. If none of them is on record, none of the others is.
 
-    They belong to this file alone. If it was sent before, its first request was recorded as a whole: its first CHUNK_ROWS rows. So the first id
-    shows it. If its rows had another order, and the run was cut short after this request, all others miss it with a probability of e**-MISSED.
+    These ids belong to this file alone. If it was sent before, its first CHUNK_ROWS rows were recorded together, so the
+    first id shows it. If its rows had another order then, and the run ended after that first request, the other ids of
+    the sample all miss it with a probability of e**-MISSED.
     """
     count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(MISSED * len(ids) / CHUNK_ROWS)
     return [ids[0], *Random(ids[0]).sample(ids[1:], min(count, len(ids) - 1))]

@@ -8,19 +8,9 @@ from typing import Final, Unpack
 
 from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.outcomes import STATUS, WORDS, row_of
+from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.periods import next_month, period
-from bankctl.printing.columns import (
-    EXACT_TEXT,
-    INT,
-    MONEY,
-    TEXT,
-    TIME,
-    Column,
-    Row,
-    optional_columns,
-    to_the_millisecond,
-)
+from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column, Row, to_the_millisecond
 from bankctl.printing.output import Listing, Record
 from bankd.client import Account, Transfer, TransfersPage
 from bankd.client.bank_operations import Conditions

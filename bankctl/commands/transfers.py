@@ -7,8 +7,8 @@ import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.errors import CommandFailed, Failure, failure_of
-from bankctl.outcomes import STATUS, find_missing, outcome, row_of
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, optional_columns, to_the_millisecond
+from bankctl.outcomes import STATUS, find_missing, optional_columns, outcome, row_of
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
 from bankd.client import Transfer
 from bankd.core.columns import values_of
@@ -91,10 +91,12 @@ def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], 
 
 
 def index_before(context: CommandContext, tx_id: str) -> int:
-    """The last index of the log before the transfer is sent: an outcome that is recorded there already moves nothing now.
+    """Return the last index of the log before the transfer is sent.
 
-    No clock can show this. If an answer is lost, the client asks again, and may find its own payment recorded by another leader.
-    Raises CommandFailed: the ledger does not say it, and nothing was sent.
+    An outcome that is recorded at or before this index moves nothing now. No clock can show this: if an answer is lost,
+    the client asks again, and may find its own payment recorded by another leader.
+
+    Raises CommandFailed if the ledger does not answer. Then nothing was sent.
     """
     try:
         return context.last_index()
@@ -105,7 +107,7 @@ def index_before(context: CommandContext, tx_id: str) -> int:
 
 
 def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
-    """What the ledger refused, now or when it first saw the id."""
+    """Return the failure for a transfer that the ledger refused, now or when it first saw the id."""
     failure = failure_of(error)
     missing = find_missing(context, [done]).get(done.tx_id, ())
     metadata = {**failure.metadata, **({"missing": ",".join(missing)} if missing else {})}

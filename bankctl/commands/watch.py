@@ -7,19 +7,8 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.outcomes import STATUS, outcome, row_of
-from bankctl.printing.columns import (
-    EXACT_TEXT,
-    INT,
-    MONEY,
-    TEXT,
-    TIME,
-    WORD,
-    Column,
-    Row,
-    optional_columns,
-    to_the_millisecond,
-)
+from bankctl.outcomes import STATUS, optional_columns, outcome, row_of
+from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, to_the_millisecond
 from bankctl.printing.output import Format, Listing
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit

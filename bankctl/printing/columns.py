@@ -12,8 +12,6 @@ import attrs
 
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
-from bankd.core import columns as table
-from bankd.core.versions import REVERSALS_SINCE
 from bankd.types import AGE_UNKNOWN_MS
 from bankd.units import byte_size, format_money
 
@@ -104,16 +102,6 @@ NUMBER: Final = Kind(json=unchanged, cell=lambda value: f"{value:.1f}", right=Tr
 YES_NO: Final = Kind(
     json=unchanged, cell=lambda value: "yes" if value else "no", csv=lambda value: "true" if value else "false"
 )
-
-
-def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) -> list[Column]:
-    """Return optional columns of a transfer. `text` is the kind of those that do not hold numbers.
-
-    Memo, reference and reverses have their place in the middle of most results. `later` asks for those that came after
-    them, which belong at the end, so that no released column moves.
-    """
-    chosen = [one for one in table.OPTIONAL if (one.since > REVERSALS_SINCE) == later]
-    return [Column(one.name, INT if one.kind is table.Kind.NUMBER else text, aside=aside) for one in chosen]
 
 
 def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:

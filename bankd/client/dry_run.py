@@ -14,15 +14,18 @@ class DryRun:
     """The bank as of a log index, as far as the transfers need it. They take effect in it, one after the other."""
 
     def __init__(self, index: int, balances: Mapping[str, int], recorded: Sequence[Transfer]) -> None:
-        """`balances`: of the accounts that existed, of all that the transfers name. `recorded`: what was on record under their ids, and for
-        each reversal there the transfer that it reversed."""
+        """Start from the bank as it was at `index`.
+
+        `balances` has those accounts that the transfers name and that existed. `recorded` has the transfers that were
+        recorded under their ids, and for each reversal among these the transfer that it reversed.
+        """
         records = [_record(transfer) for transfer in recorded]
         time_ns = TimeNs(max([record.time_ns for record in records], default=0))
         accounts = {AccountId(account): balance for account, balance in balances.items()}
         self._ledger = make_partial_ledger(LogIndex(index), time_ns, accounts, records)
 
     def transfer_many(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
-        """What `transfer_many` would answer. Each request has a `tx_id`. Raises InvalidArgument."""
+        """Return what `transfer_many` would answer. Each request must have a `tx_id`. Raises InvalidArgument."""
         results: list[Transfer] = []
         for batch in calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []):
             ledger = self._ledger

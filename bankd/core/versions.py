@@ -8,20 +8,20 @@ of all cluster versions up to its newest one, and *writes* those of the version 
     ... entries and snapshots of version 1 ... CONFIG entry ... entries and snapshots of version 2 ...
     a node can go back to its old program            a program that reads only version 1 is refused as a peer
 
-The version is part of the configuration (`core.raft.messages.Configuration`). An operator raises it with `bankctl cluster
-upgrade`, once every member runs a program that reads the new one. In a new cluster the leader raises it by itself before the
-first write. It never decreases.
+The version is part of the configuration (`core.raft.messages.Configuration`). An operator raises it with `bankctl
+cluster upgrade`, once every member runs a program that reads the new one. In a new cluster the leader raises it by
+itself before the first write. It never decreases.
 
 Rules:
-- What an entry does follows from the version in its own body, never from the program that applies it. A leader writes the
-  version of the newest configuration in its log: the entry comes after the raise, and is truncated with it.
-- A node refuses peers by the newest *committed* configuration. A raise that is not committed may still be truncated, by a
-  leader that runs the old program.
+- What an entry does follows from the version in its own body, never from the program that applies it. A leader writes
+  the version of the newest configuration in its log: the entry comes after the raise, and is truncated with it.
+- A node refuses peers by the newest *committed* configuration. A raise that is not committed may still be truncated, by
+  a leader that runs the old program.
 - A snapshot has the formats of the version at its index.
 - Under a version, a node ignores fields that came with a later one, as the programs of that version do.
 
-The value `version_max` is the newest version that a program reads. It is passed in where a node starts, so that tests and the
-simulator can run old and new nodes together: a node with `version_max` 1 behaves as bank-cluster 0.1.0.
+The value `version_max` is the newest version that a program reads. It is passed in where a node starts, so that tests
+and the simulator can run old and new nodes together: a node with `version_max` 1 behaves as bank-cluster 0.1.0.
 """
 
 from collections.abc import Mapping

@@ -1,14 +1,14 @@
-"""A frozen state of the ledger as the bytes of a snapshot, block by block, and back.
+"""Encode a frozen state of the ledger as the content of a snapshot, block by block, and decode it.
 
-Equal blocks give equal bytes: fields are encoded in the order of their numbers, and no message has a map.
-(It rests on the protobuf runtime too, whose encoding is stable but not promised between releases: nodes that run
-different ones may write different bytes, but each can read those of the others.)
+Equal blocks give equal bytes, because fields are encoded in the order of their numbers, and no message has a map. This
+also relies on the protobuf runtime, whose encoding is stable but not promised between releases. Nodes that run
+different releases may write different bytes, but each can read those of the others.
 
-A block encodes to less than BLOCK_BYTES_MAX. Encoded blocks may be joined in their order, and `decode_blocks` reads
-any such run. Fields that a newer program added within version 1 are left unread. What comes back has the
-shape of blocks and no more: LedgerBuilder checks whether they are a valid state.
+An encoded block has less than BLOCK_BYTES_MAX. Encoded blocks may be joined in their order, and `decode_blocks` reads
+any such run. It ignores fields that a newer program added within version 1. It checks only the shape of the blocks:
+LedgerBuilder checks whether they are a valid state.
 
-Measured for 512 transfers with ids of 36 characters: 24 KB, encoded in 0.15 ms, decoded in 0.2 ms.
+512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms.
 """
 
 from array import array
@@ -41,12 +41,15 @@ _BLOCK: Final = bytes_tag(pb.Blocks.BLOCKS_FIELD_NUMBER)
 
 
 def encode_block(block: Block) -> bytes:
-    """One block, to be joined to those before it."""
+    """Encode one block. The result can be appended to the blocks before it."""
     return bytes_field(_BLOCK, _message(block).SerializeToString())
 
 
 def with_index(first_chunk: bytes, index: int) -> bytes:
-    """Return the first blocks of a state with another log index in the head. All else stays as it is, also fields of newer programs."""
+    """Return the first blocks of a state with another log index in the head.
+
+    Everything else stays as it is, also the fields of newer programs.
+    """
     sealed = parse(pb.SealedBlocks, first_chunk)
     head = parse(pb.Block, sealed.blocks[0])
     head.head.applied_index = index
@@ -116,7 +119,7 @@ def _transfers(rows: TransferRows) -> pb.Transfers:
 
 
 def decode_blocks(body: bytes) -> Iterator[Block]:
-    """The blocks that were joined to these bytes, each opened when it is asked for.
+    """Yield the blocks in these bytes. Each one is decoded when it is asked for.
 
     Raises:
       StateNewer: a newer program wrote them.

@@ -7,6 +7,8 @@ from pathlib import Path
 import attrs
 import pytest
 
+from bankctl.batch.reader import to_value
+from bankctl.batch.reading import Reading
 from bankctl.command_table import COMMANDS
 from bankctl.commands import transfers as transfer_commands
 from bankd.client import Transfer, TransferRequest
@@ -28,6 +30,7 @@ from tests.core.ledger.bank import Bank, create
 ROOT = Path(__file__).resolve().parents[2]
 SIMPLE_BANKS = [ROOT / "tests/core/ledger/naive_bank.py", ROOT / "bankd/simulator/world/judges/state/bank.py"]
 GIVEN = [column for column in OPTIONAL if column.name != "reverses"]  # `reverse` fills that one in itself
+STARS = Column(99, "stars", "stars", Kind.NUMBER, 9, since=1)
 
 each_optional = pytest.mark.parametrize("column", OPTIONAL, ids=BY_NAME)
 
@@ -137,8 +140,16 @@ def test_value_is_refused_beyond_its_limit(column):
 
 @pytest.mark.parametrize(("value", "is_valid"), [(-1, False), (0, True), (9, True), (10, False)])
 def test_number_is_valid_from_zero_to_its_limit(value, is_valid):
-    refusal = validate_value(Column(99, "stars", "stars", Kind.NUMBER, 9, since=1), value)
+    refusal = validate_value(STARS, value)
     assert refusal is None if is_valid else refusal.message == "stars must be 0 to 9"
+
+
+def test_number_in_a_batch_file_is_a_whole_number_or_its_text():
+    reading = Reading(is_csv=False, is_exact=False)
+    assert [to_value(STARS, cell, reading) for cell in (7, "7", " 7 ", "")] == [7, 7, 7, 0]
+    for cell in (-1, 1.5, True, "seven", "9" * 20):
+        with pytest.raises(ValueError, match="stars: must be a whole number from 0 to 9"):
+            to_value(STARS, cell, reading)
 
 
 @each_optional

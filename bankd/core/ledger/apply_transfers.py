@@ -2,8 +2,8 @@
 
 For each transfer, the first rule that applies decides (docs/guarantees.md):
 
-1. The row is malformed (K1, K2, K4, K5): ROW_MALFORMED. Nothing is recorded, and the id stays free. Nodes refuse such rows
-   before they enter the log (`validation.py`). If one is in the log nevertheless, all nodes decide the same (K14).
+1. The row is malformed (K1, K2, K4, K5): ROW_MALFORMED. Nothing is recorded, and the id stays free. Nodes refuse such
+   rows before they enter the log (`validation.py`). If one is in the log nevertheless, all nodes decide the same (K14).
 2. The id is recorded: the first outcome again, or ROW_ID_CONFLICT if a field differs (K3). No money moves.
 3. An account is unknown: INVALID_ACCOUNT.
 4. It reverses another transfer, of which less is left: INVALID_REVERSAL (K20).
@@ -11,13 +11,13 @@ For each transfer, the first rule that applies decides (docs/guarantees.md):
 6. The balance of the target would leave the signed 64-bit range: LIMIT_EXCEEDED (K9).
 7. Otherwise both balances change: OK.
 
-Outcomes 3 to 7 are recorded, so a refused id stays refused. The source cannot leave the 64-bit range: its balance is 0 or
-more, and the amount is not greater.
+Outcomes 3 to 7 are recorded, so a refused id stays refused. The source cannot leave the 64-bit range: its balance is 0
+or more, and the amount is not greater.
 
 All transfers of an entry are decided together, one rule after the other, column by column. This is much faster than row
-by row, and gives the same outcomes. Rule 1 reads no state. A retry changes nothing, and its answer never changes, so
-it can be answered last. No transfer opens an account, so rule 3 finds the same accounts for all rows. Only rules 4 to 7 depend on the
-rows before, and are the only loop over rows, `move`.
+by row, and gives the same outcomes. Rule 1 reads no state. A retry changes nothing, and its answer never changes, so it
+can be answered last. No transfer opens an account, so rule 3 finds the same accounts for all rows. Only rules 4 to 7
+depend on the rows before, and are the only loop over rows, `move`.
 
 Limits: a reversal takes five times as long as another transfer.
 """
@@ -149,9 +149,10 @@ class TransferApplier:
         return first.status, detail
 
     def _trace(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
-        """Cover the recorded rows, and the new balance of every account that they name. No id or text contains a NUL (K5).
+        """Add the recorded rows to the digest, and the new balance of every account that they name.
 
-        `apply` covers their statuses. `available` follows from what is covered.
+        No id or text contains the NUL that separates them (K5). `apply` adds the statuses. `available` is left out,
+        because it follows from the rest.
         """
         balances, column = self.accounts.balances, f"{len(sources)}q"  # `pack` takes half the time of an array
         self.trace += (
@@ -177,10 +178,11 @@ def move(
     amounts: Sequence[int],
     reversals: BatchReversals | None = None,
 ) -> tuple[bytearray, dict[int, int]]:
-    """Move money row after row. Return each row's status, and by row what was available where that was less than the amount.
+    """Move money row after row.
 
-    Sources and targets are account numbers, which differ in each row, unless both accounts are unknown. Amounts are 1 or
-    more, and fit into a signed 64-bit integer.
+    Return the status of each row, and by row what was available where that was less than the amount. Sources and
+    targets are account numbers, which differ in each row, unless both accounts are unknown. Amounts are 1 or more, and
+    fit into a signed 64-bit integer.
     """
     statuses = bytearray([_OK]) * len(amounts)
     available: dict[int, int] = {}

@@ -4,8 +4,8 @@ A snapshot has checksums. So a block that fails here was written wrongly, by thi
 raises `StateInvalid` with the first fault that it finds. It relies on no length and no value in the columns, only on
 the block having at least one row.
 
-`restore` checks the rest: ids that occur twice, reversals, the kinds and numbers of the blocks, and the sums over the whole
-state (M1, K7). They cannot show whether its balances follow from the transfers, or whether its digest is right.
+`restore` checks the rest: ids that occur twice, reversals, the kinds and numbers of the blocks, and the sums over the
+whole state (M1, K7). They cannot show whether its balances follow from the transfers, or whether its digest is right.
 """
 
 from collections.abc import Sequence, Sized

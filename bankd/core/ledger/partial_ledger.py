@@ -1,7 +1,7 @@
 """Make a small ledger that decides certain transfers as the whole one would.
 
-The outcome of a transfer depends on its two accounts, on what is recorded under its id, and on the transfer that it reverses. So a ledger with
-only these applies the same rules to the same values, and no rule is written twice.
+The outcome of a transfer depends on its two accounts, on what is recorded under its id, and on the transfer that it
+reverses. So a ledger with only these applies the same rules to the same values, and no rule is written twice.
 """
 
 from array import array
@@ -23,8 +23,8 @@ def make_partial_ledger(
 ) -> Ledger:
     """Return a ledger as of this log index and time.
 
-    `balances` has the accounts that exist, as far as they matter. `recorded` has the transfers that matter, and for each reversal the transfer
-    that it reversed.
+    `balances` has the accounts that exist, as far as they matter. `recorded` has the transfers that matter, and for
+    each reversal the transfer that it reversed.
     """
     records = sorted(recorded, key=lambda record: (record.index, bool(record.reverses)))
     parties = [id_ for record in records for id_ in (record.source, record.target) if id_ not in record.missing]

@@ -7,8 +7,8 @@ accepted it had a bug (K14).
 A valid batch is checked column by column, which takes about 0.2 us a row, or 1 us for a single one. Only if that
 fails, its rows are checked one by one, to name the first invalid one.
 
-The number of rows in a batch (K16) is checked for requests only, not by the ledger. Otherwise a change of this limit would
-change what is in old logs.
+The number of rows in a batch (K16) is checked for requests only, not by the ledger. Otherwise a change of this limit
+would change what is in old logs.
 
 K5: an id has 1 to 128 bytes of UTF-8 and no control characters. These are Unicode's category Cc, which never changes:
 U+0000-001F and U+007F-009F. Ids are not normalised, so ids that look alike may be different ones.

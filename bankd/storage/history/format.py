@@ -1,23 +1,27 @@
-"""The bytes of a history file. Pure: no files.
+"""Encode and decode history files. This module does no I/O.
 
-It holds recorded transfers that are next to each other in the bank's history, in blocks of 512, and a table that finds those of one
-account. It never changes, and equal transfers give equal files: on every node, in every cluster that was restored from the same bank, and
-in every later version of this program. So it contains nothing of a cluster or a node, and nothing that a library encodes.
+A history file holds consecutive recorded transfers in blocks of 512, and a table that finds the transfers of one
+account. It never changes, and equal transfers give equal files: on every node, in every cluster that was restored from
+the same bank, and in every later version of this program. So a file contains nothing about a cluster or a node, and
+nothing that a library encodes.
 
     head       magic · u32 format · u32 transfers · u64 row of the first one
     block      of up to 512 transfers; see `encode_block`
     ...
-    page       of the table by account; see `encode_page`
+    page       of the table by account; see `AccountPage`
     ...
-    directory  columns: bytes, checksums, first log indexes and first times of the blocks; bytes, checksums, first accounts and first
-               rows of the pages
+    directory  columns: bytes, checksums, first log indexes and first times of the blocks;
+               bytes, checksums, first accounts and first rows of the pages
     footer     u32 bytes of the directory · u32 CRC32C of the head and the directory · magic
 
-The columns are those of history_columns.py. Rows are counted from the bank's first one. The content id is a BLAKE2b hash of all bytes.
+The module `columns` encodes each column. Rows are counted from the bank's first one. The content id is a BLAKE2b hash
+of all bytes.
 
-A file of requests to open an account has another magic, other blocks (`encode_requests`), no times and no table.
+A file of requests to open an account has another magic and other blocks (`encode_requests`). It has no times and no
+table.
 
-A file is called `<number>-<content id>.rows`, or `.requests`: the number, from 0 for each kind, in decimal with 10 digits.
+A file is called `<number>-<content id>.rows`, or `.requests`. The number has 10 decimal digits, and starts at 0 for
+each kind.
 """
 
 import hashlib
@@ -68,7 +72,7 @@ def file_name(file: HistoryFile) -> str:
 
 
 def content_id_in(name: str) -> bytes | None:
-    """Return the content id in a history file's name; None: no history file is called that."""
+    """Return the content id in the name of a history file, or None if this is no such name."""
     match = _NAME.fullmatch(name)
     return None if match is None else bytes.fromhex(match[1])
 
@@ -81,7 +85,7 @@ def content_hash() -> "hashlib.blake2b":
 
 
 def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
-    """`entries`: the runs of these rows. The first one begins with the first of them."""
+    """Encode a block. `entries` has the runs of these rows, and the first run begins with the first row."""
     unknown = [id_ for pair in rows.unknown_pairs for id_ in pair]
     columns = [
         encode_numbers(entries.first_rows),
@@ -161,7 +165,10 @@ class HistoryBlock:
         return self.first_rows.count_below(row + 1) - 1
 
     def transfer(self, row: int) -> FiledTransfer:
-        """Return the transfer in a row. Files know accounts by number, so source and target have an id only if one of them was unknown."""
+        """Return the transfer in a row.
+
+        Files know accounts by number, so source and target have an id only if one of them was unknown.
+        """
         run = self.run_of(row)
         row -= self.first_row
         status, source, target = TransferStatus(self.statuses[row]), self.sources[row], self.targets[row]
@@ -190,7 +197,10 @@ class HistoryBlock:
 
 
 def decode_block(data: bytes, first_row: int) -> HistoryBlock:
-    """Raises ValueError: these bytes are no block that begins with this row. Its columns fit together; no other value is checked."""
+    """Decode a block, and check that its columns fit together. No other value is checked.
+
+    Raises ValueError if the bytes are not a block that begins with this row.
+    """
     reader = ColumnReader(data, 2 * ROWS_MAX)  # each row may have two ids of unknown accounts
     first_rows, indexes, times = reader.numbers(), reader.numbers(), reader.numbers()
     ids = reader.ids()
@@ -252,7 +262,7 @@ class RequestsBlock:
 
 
 def decode_requests(data: bytes, first_row: int) -> RequestsBlock:
-    """Raises ValueError: these bytes are no block of requests."""
+    """Decode a block of requests. Raises ValueError if the bytes are not one."""
     reader = ColumnReader(data, ROWS_MAX)
     block = RequestsBlock(
         first_row, reader.ids(), reader.ids(), reader.numbers(), reader.numbers(), reader.small_numbers()
@@ -277,8 +287,11 @@ def _require(holds: bool, what: str) -> None:
 
 @attrs.frozen(eq=False)
 class AccountPage:
-    """A part of the table by account: its entries in the order of accounts, and of rows for each account. An account with more entries than
-    fit is continued on the next page."""
+    """A part of the table by account.
+
+    The entries are sorted by account, and then by row. An account with more entries than fit continues on the next
+    page.
+    """
 
     accounts: Numbers  # each once
     ends: Numbers  # of each account's entries
@@ -294,7 +307,7 @@ class AccountPage:
 
 
 def decode_page(data: bytes) -> AccountPage:
-    """Raises ValueError: these bytes are no page."""
+    """Decode a page of the table by account. Raises ValueError if the bytes are not one."""
     reader = ColumnReader(data, PAGE_ENTRIES)
     page = AccountPage(reader.numbers(), reader.numbers(), reader.numbers(), reader.numbers())
     reader.end()
@@ -308,8 +321,11 @@ def decode_page(data: bytes) -> AccountPage:
 
 @attrs.frozen(eq=False)
 class Parts:
-    """Where the blocks, or the pages of the table, begin, and their checksums. `keys` and `more_keys` belong to the first row, or the first entry,
-    of each: log indexes and times, or accounts and rows."""
+    """The offsets and checksums of the blocks, or of the pages of the table.
+
+    For a block, `keys` and `more_keys` have the log index and the time of its first row. For a page, they have the
+    account and the row of its first entry.
+    """
 
     begins: Sequence[int]  # and at last where they end
     crcs: Sequence[int]
@@ -357,7 +373,7 @@ def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder) -> bytes:
 
 
 def directory_bytes(footer: bytes) -> int | None:
-    """Return how many bytes the directory before this footer has; None: it is not the footer of a history file."""
+    """Return the size of the directory before this footer, or None if it is not the footer of a history file."""
     if len(footer) != FOOTER_BYTES:
         return None
     size, _, magic = _FOOTER.unpack(footer)

@@ -12,7 +12,10 @@ from bankd.types import AccountId, TransferStatus
 
 @attrs.define(eq=False)
 class ReadBack:
-    """Transfers by row and by id, and the reversals that took effect by the id of their original. The others are those of `RowsRead`."""
+    """The rows of a `RowsRead`, with two indexes.
+
+    `by_id` finds the row of a transfer. `reversals` finds the rows that returned money of a transfer, by its id.
+    """
 
     rows: Mapping[int, FiledTransfer] = attrs.field(factory=dict)
     returned: Mapping[str, tuple[int, int]] = attrs.field(factory=dict)

@@ -1,18 +1,21 @@
-"""The recorded transfers: every transfer that was decided, whatever its outcome (K10). The oldest ones are in history files.
+"""The recorded transfers: every transfer that was decided, whatever its outcome (K10).
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
-garbage collector has nothing to visit. In memory, with ids of 36 characters a transfer takes 175 to 200 bytes of memory: 96 for the
-id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. An entry takes 24 more.
+garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
+the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. An entry takes 24
+more.
 
 Invariants
-- Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history files, and have left
-  the memory. `read_back` has some of them while one entry or one read needs them.
+- Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
+  files, and have left the memory. `read_back` has some of them while one entry or one read needs them.
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
 - Account number `NO_ACCOUNT` means that no account had this id when the transfer was decided. `_unknown_pairs` has both
   ids of such a row. If the account is opened later, the row stays as it is.
-- `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An original has at most
-  REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the original's.
-- `changes` has what the rows before `first_row` added to the balance of each account, by number. Behind its end: nothing.
+- `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An
+  original has at most REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the
+  original's.
+- `changes` has what the rows before `first_row` added to the balance of each account, by number. They added nothing to
+  the accounts behind its end.
 
 Limits: a column can name 2**32 accounts.
 """
@@ -72,7 +75,7 @@ class Original:
 class Transfers:
     """Owns the recorded transfers. `_account_ids` belongs to the accounts, and is only read here.
 
-    `filed`: what history files have: all rows before `first_row`, and perhaps some that are still in memory.
+    `filed` says what the history files have: all rows before `first_row`, and perhaps some that are still in memory.
     """
 
     _account_ids: Sequence[AccountId]
@@ -101,7 +104,7 @@ class Transfers:
         return len(self._optional["reverses"].values)
 
     def __len__(self) -> int:
-        """How many were ever recorded."""
+        """Return the number of transfers that were ever recorded."""
         return self.index.base + len(self._statuses)
 
     @property
@@ -146,7 +149,7 @@ class Transfers:
         return self.changes[number] if number < len(self.changes) else 0
 
     def undo(self, gains: list[int] | defaultdict[int, int], begin: int = 0) -> None:
-        """Subtract what the rows in memory, from row `begin` on, have added to the balance of each account, by number."""
+        """Subtract from `gains` what the rows in memory, from row `begin` on, have added to each account."""
         columns, skipped = (self._sources, self._targets, self._amounts, self._statuses), begin - self.index.base
         rows = zip(*[column[skipped:] if skipped > 0 else column for column in columns], strict=True)
         for source, target, amount, status in rows:
@@ -157,7 +160,10 @@ class Transfers:
     # Recording
 
     def add(self, tx_ids: Sequence[TxId]) -> list[bool] | None:
-        """Add the ids that are not recorded yet, in order. Return which ones these are, or None for all. Their rows follow with `record`."""
+        """Add the ids that are not recorded yet, in order. The caller then passes their rows to `record`.
+
+        Return for each id whether it is new, or None if all are.
+        """
         filed = self.read_back.by_id
         if not filed or filed.keys().isdisjoint(tx_ids):
             return self.index.add(tx_ids)
@@ -200,7 +206,10 @@ class Transfers:
             self._optional[name].extend(first, values)
 
     def _add_reversals(self, rows: TransferRows) -> bool:
-        """Count the reversals among the last rows that were appended. Return whether each was possible, as far as its original is known."""
+        """Count the reversals among the rows that were appended last.
+
+        Return whether each of them was possible, as far as its original is known.
+        """
         first = len(self) - len(rows.statuses)
         for place, reverses in rows.reverses.items():
             if rows.statuses[place] != _OK:
@@ -304,11 +313,17 @@ class Transfers:
         )
 
     def first_row_at(self, time_ns: int) -> int:
-        """Return the first row that was recorded at this time or later, or the number of rows. `first_row`: it may be in a history file."""
+        """Return the first row that was recorded at this time or later, or the number of rows if there is none.
+
+        If the result is `first_row`, the row may be an earlier one in a history file.
+        """
         return self._in_memory(self.runs.first_row_at(time_ns))
 
     def first_row_behind(self, index: LogIndex) -> int:
-        """Return the first row that was recorded after this log index, or the number of rows. `first_row`: it may be in a history file."""
+        """Return the first row that was recorded after this log index, or the number of rows if there is none.
+
+        If the result is `first_row`, the row may be an earlier one in a history file.
+        """
         return self._in_memory(self.runs.first_row_behind(index))
 
     def _in_memory(self, row: int | None) -> int:
