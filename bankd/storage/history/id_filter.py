@@ -1,11 +1,13 @@
-"""Bloom filters that tell which hashes a segment of the id index may have. A filter never misses a hash, and names a few others.
+"""Bloom filters that tell which hashes a segment of the id index may have. // A filter never misses a hash that was
+added, but has a few false positives.
 
-A filter is a row of blocks of eight 64-bit words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads
-one line of the processor's cache, and the hashes of one range make their part of the filter without the others.
+It is an array of blocks of eight 64-bit words. A hash chooses one block by its upper half, and sets one bit in each
+word there. So a look-up reads one line of the processor's cache, and each range of hashes can build its part of the
+filter independently.
 
 | bits for each hash | 8 | 13 | 16 | 20 | 24 |
 |---|---|---|---|---|---|
-| other hashes that it names, of 1,000 | 29 | 2.8 | 0.9 | 0.3 | 0.1 |
+| false positives per 1,000 | 29 | 2.8 | 0.9 | 0.3 | 0.1 |
 
 Source: Putze, Sanders and Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (2007), for the blocks.
 """
@@ -20,7 +22,8 @@ BLOCK_BYTES: Final = 64
 _WORDS: Final = 8
 _WORD_BITS: Final = 64
 _PROBED_MIN: Final = 12  # fewer hashes are looked up faster one by one
-# Hashes of one block have equal upper bits. Multiplied by an odd number, each of their bytes depends on the lower bits, too.
+# The hashes of one block have equal upper bits. After multiplication by an odd number,
+# each of their bytes depends on the lower bits too.
 _MIXER: Final = 0x9E3779B97F4A7C15
 _HALF: Final = np.uint64(32)
 
@@ -28,7 +31,10 @@ Hashes = npt.NDArray[np.uint64]
 
 
 def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
-    """Return one of the equal parts of a filter of so many blocks. `hashes`: all that belong there, in any order."""
+    """Return part `number` of a filter that has `blocks` blocks in `parts` equal parts.
+
+    `hashes` are all hashes that belong to this part, in any order.
+    """
     size = blocks // parts
     part = np.zeros((size, _WORDS), "<u8")
     if len(hashes):
@@ -41,7 +47,7 @@ def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
 
 
 class Filter:
-    """All its bits are clear until `data` is filled with the parts, joined."""
+    """A filter in memory. All its bits are clear until the caller copies the encoded parts into `data`."""
 
     def __init__(self, blocks: int) -> None:
         memory = np.zeros((blocks + 1) * BLOCK_BYTES, np.uint8)
@@ -51,13 +57,15 @@ class Filter:
 
 
 def named_by(filters: Sequence[Filter | None], hashes: Hashes) -> list[Sequence[int]]:
-    """Return for each filter the places of the hashes that it names, in order. None stands for one that names all."""
+    """Return for each filter the positions of the hashes that it may contain, in order.
+    A missing filter matches all.
+    """
     probe = _FewHashes(hashes) if len(hashes) < _PROBED_MIN else _ManyHashes(hashes)
     return [range(len(hashes)) if filter_ is None else probe.named_by(filter_) for filter_ in filters]
 
 
 class _ManyHashes:
-    """What they ask of a block is the same in every filter."""
+    """Probes filters with many hashes, using numpy. The bit masks are computed once, because they fit every filter."""
 
     def __init__(self, hashes: Hashes) -> None:
         self._upper_halves = hashes >> _HALF
@@ -66,13 +74,16 @@ class _ManyHashes:
     def named_by(self, filter_: Filter) -> list[int]:
         words = filter_.blocks.take(_places(self._upper_halves, len(filter_.blocks)), axis=0)
         words &= self._masks
-        lacking = (words == 0).view(np.uint64)  # eight answers as one number
+        lacking = (words == 0).view(np.uint64)  # the results for eight words, as one number
         named: list[int] = np.flatnonzero(lacking == 0).tolist()
         return named
 
 
 class _FewHashes:
-    """The same with a block as one number of Python. For one hash this takes a tenth of numpy's time."""
+    """Probes filters with a few hashes, treating a block as one Python integer.
+
+    For a single hash this takes a tenth of numpy's time.
+    """
 
     def __init__(self, hashes: Hashes) -> None:
         self._wanted = [(hash_ >> 32, _mask_of_block(hash_)) for hash_ in hashes.tolist()]
@@ -87,7 +98,7 @@ class _FewHashes:
 
 
 def _places(upper_halves: Hashes, blocks: int) -> npt.NDArray[np.int64]:
-    """Return the block of each hash, in a filter of so many."""
+    """Return the block of each hash in a filter of `blocks` blocks."""
     return (upper_halves * np.uint64(blocks) >> _HALF).view(np.int64)
 
 

@@ -1,17 +1,20 @@
-"""Find rows in history files by their ids. The index belongs to one node, and is made from these files.
+"""Find rows in history files by their ids. Each node builds its own index from these files.
 
-It is a list of segments on disk (id_segment.py), each with the ids of some files that follow each other. Memory answers "surely new" (`in_doubt`):
+The index is a list of segments on disk (id_segment.py), each with the ids of some consecutive files. Most new ids are
+recognised as new without reading the disk (`in_doubt`):
+- UUIDv7 ids rise with time. So a new one is greater than all those in a segment, which takes one comparison.
+- The segments' Bloom filters rule out nearly all other new ids. The few false positives cost a disk read (`find`),
+  as recorded ids do.
 
-- Ids of the form UUIDv7 rise with time. So a new one is greater than all that a segment has, which is one comparison.
-- Of other new ids, the segments' filters find nearly all. The few others cost a look at the disk (`find`), as recorded ids do.
+Each new file adds a segment. Segments are merged like the carries of a binary counter (`merges`): 13 files end up in
+segments of 8, 4 and 1 files. So an id is rewritten at most once for each doubling of the history, and the number of
+filters grows just as slowly.
 
-Each new file adds a segment. Segments are merged as the digits of a binary counter carry (`merges`): 13 files end in segments of 8, 4 and 1. So an id
-is written again at most once for each doubling of the history, and there are as few filters to ask.
+One thread changes the list of segments and reads them, while the event loop calls `in_doubt`. That is safe, because the
+list is replaced as a whole.
 
-One thread changes the list of segments, and reads them. The event loop calls `in_doubt` at the same time. That is safe, because the list is replaced
-as a whole.
-
-Limits: rows have 32 bits. The filters take 3 bytes for each id at first, and less than 2 beyond 45 million (`filter_bits`).
+Limits: row numbers have 32 bits. The filters take 3 bytes per id at first, and less than 2 beyond 45 million
+ids (`filter_bits`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -26,17 +29,18 @@ from bankd.storage.history.id_filter import named_by
 from bankd.storage.history.id_segment import Segment, parts_of
 from bankd.storage.history.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes
 
-ROWS_END: Final = 2**32  # later rows stay in memory: here their ids would not be found, and count as new
+ROWS_END: Final = 2**32  # later rows stay in memory, because the index would take their ids for new
 FILTER_BITS_MIN: Final = 13
 FILTER_BITS_MAX: Final = 24
-FILTER_BITS_OF_ALL_FILES: Final = 1536  # for one id of each; 50 MB with 262,144 ids in a file
+FILTER_BITS_OF_ALL_FILES: Final = 1536  # the budget for one id from each file; 50 MB with 262,144 ids per file
 
 
 def filter_bits(files: Sequence[HistoryFile]) -> int:
-    """Return how many bits for each id the filter of a segment has.
+    """Return the bits per id for the filter of the segment that covers `files`.
 
-    The longer the history, the fewer. A false alarm costs the same in every segment, and is cheaper to avoid in a small one: so a segment has 1.5
-    bits more than one of twice its size. (Dayan, Athanassoulis and Idreos, "Monkey", SIGMOD 2017.)
+    The longer the history, the fewer bits. A false positive costs the same in every segment, but is cheaper to avoid in
+    a small one. So a segment gets 1.5 bits more than one of twice its size (Dayan, Athanassoulis and Idreos, "Monkey",
+    SIGMOD 2017).
     """
     all_files = files[-1].number + 1
     of_the_largest = max(FILTER_BITS_OF_ALL_FILES // all_files, FILTER_BITS_MIN)
@@ -45,7 +49,10 @@ def filter_bits(files: Sequence[HistoryFile]) -> int:
 
 
 def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
-    """Cut segments that follow each other into the groups that shall become one each: of 2**k files, the first of which has a multiple of that as its number."""
+    """Divide consecutive segments into groups, each of which should be merged into one segment.
+
+    A group covers 2**k files, and the number of its first file is a multiple of 2**k.
+    """
     while segments:
         first, end = segments[0].contents.files[0].number, segments[-1].contents.files[-1].number + 1
         files = 1 << (end - first).bit_length() - 1
@@ -58,7 +65,7 @@ def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
 
 @attrs.define(eq=False)
 class Found:
-    """What is listed under one id: the rows that may have it, and the amounts of its reversals by their rows."""
+    """The result of a lookup: the rows that may have the id, and the amounts of its reversals by their rows."""
 
     rows: list[int] = attrs.field(factory=list)
     reversals: dict[int, int] = attrs.field(factory=dict)
@@ -79,7 +86,7 @@ class IdIndex:
         return self.segments[-1].contents.end_row if self.segments else 0
 
     def rows_in(self, files: int) -> int:
-        """Return how many rows the first files have. All have equally many."""
+        """Return how many rows the first `files` files have. All files have the same number of rows."""
         return files * self.end_row // len(self.files) if files else 0
 
     def append(self, segments: Sequence[Segment]) -> None:
@@ -87,12 +94,12 @@ class IdIndex:
         self.segments += tuple(segments)
 
     def replace(self, old: Sequence[Segment], new: Sequence[Segment]) -> None:
-        """Put segments in the place of others that have the same files."""
+        """Replace segments with others that cover the same files."""
         first = self.segments.index(old[0])
         self.segments = (*self.segments[:first], *new, *self.segments[first + len(old) :])
 
     def in_doubt(self, ids: Sequence[str]) -> Sequence[str]:
-        """Return those of the ids that a file may have; all others are surely new. Reads no disk."""
+        """Return the ids that may be in a history file. All others are certainly new. This does not read the disk."""
         segments = self.segments
         if not (ids and segments):
             return ()
@@ -106,7 +113,7 @@ class IdIndex:
         return [ids[place] for place in sorted(set(chain.from_iterable(named)))]
 
     def find(self, ids: Sequence[str], end_row: int) -> list[Found]:
-        """Read what is listed under each id, in the rows before `end_row`. Blocks. Raises SegmentUnusable."""
+        """Look up each id in the rows before `end_row`. This blocks, and may raise SegmentUnusable."""
         joined, found = hash_ids(ids), [Found() for _ in ids]
         segments = [segment for segment in _not_older(self.segments, ids) if segment.contents.first_row < end_row]
         named = named_by([segment.filter for segment in segments], short_hashes(joined))
@@ -125,7 +132,10 @@ class IdIndex:
         return found
 
     def rows_with_equal_hashes(self) -> Iterator[list[int]]:
-        """Read all segments, and yield the rows that share a hash, and so perhaps an id. Blocks. Raises SegmentUnusable."""
+        """Read all segments, and yield each group of rows that share a hash, and so perhaps an id.
+
+        This blocks, and may raise SegmentUnusable.
+        """
         parts = parts_of(self.end_row)
         for number in range(parts if self.segments else 0):
             ids = Table.merged([segment.part(number, parts) for segment in self.segments]).ids
@@ -135,7 +145,7 @@ class IdIndex:
 
 
 def _not_older(segments: tuple[Segment, ...], ids: Sequence[str]) -> tuple[Segment, ...]:
-    """Leave out the segments whose UUIDv7s are all less than these ids, if they are UUIDv7s."""
+    """If all ids are UUIDv7s, leave out the segments whose UUIDv7s are all smaller."""
     if not all_rise(ids):
         return segments
     least = min(ids)

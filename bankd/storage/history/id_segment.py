@@ -1,18 +1,21 @@
-"""A segment of the id index: the table of some history files (id_table.py) in a file of its own, with a Bloom filter (id_filter.py).
+"""Write and read the segments of the id index.
 
-Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their highest bits, and a look-up reads
-one bucket of 3 to 6 KB. A segment is written part by part, and each part has its piece of the filter. So a merge takes the memory of one part,
-however large the segment is.
+A segment is a file with the id table of some history files (id_table.py), and a Bloom filter (id_filter.py).
+
+Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their
+highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by part, and each part has its
+piece of the filter. So a merge takes the memory of one part, however large the segment is.
 
     part       up to 128 buckets · their piece of the filter
     ...
-    directory  `_HEAD` · content id (16 bytes) and u64 size of each history file · u64 end of each bucket and piece · u32 CRC32C of each
+    directory  `_HEAD` · content id (16 bytes) and u64 size of each history file · u64 end of each bucket and piece ·
+               u32 CRC32C of each
     footer     u32 bytes of the directory · u32 its CRC32C
 
     bucket     u32 how many reversals · their records · the records of ids
 
-A segment is never sent to other nodes, and can be deleted: then it is made again. It holds nothing of a cluster, so a restored node can copy it.
-Its file is called `<first file>-<last file><suffix of these files>.ids`.
+A segment is never sent to other nodes, and is rebuilt if it is deleted. It holds nothing that is specific to a cluster,
+so a restored node can copy it. Its file is called `<first file>-<last file><suffix of these files>.ids`.
 """
 
 import re
@@ -34,9 +37,9 @@ from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES
 from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
 from bankd.storage.history.id_table import ID, REVERSAL, UUID_LETTERS, Table, edges
 
-FORMAT: Final = 8  # another number: a file of another build, which is made again
+FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
 BUCKET_RECORDS_MIN: Final = 256
-# The allocator does not keep the arrays of larger parts, and a merge would spend its time on page faults.
+# With larger parts the allocator would unmap each array after use, and a merge would spend its time on page faults.
 PART_BUCKETS: Final = 128
 
 # format, files, first row, end row, records, buckets, blocks of the filter, the greatest UUIDv7 (zeros: none)
@@ -49,7 +52,7 @@ _REVERSAL: Final = Struct("<16xIq")
 
 
 class SegmentUnusable(Exception):
-    """A segment is damaged, of another build, or cannot be read. The history files have all that it had."""
+    """A segment is damaged, unreadable, or from another build. It can be rebuilt from the history files."""
 
 
 class OpenFile(Protocol):
@@ -61,7 +64,7 @@ class OpenFile(Protocol):
 
 @attrs.frozen(eq=False)
 class BytesFile:
-    """A segment for which the disk has no room."""
+    """Holds a segment in memory when the disk has no room for it."""
 
     data: bytes
 
@@ -69,18 +72,20 @@ class BytesFile:
         return self.data[offset : offset + size]
 
     def read_ahead(self, size: int, offset: int) -> None:
-        """All of it is in memory."""
+        """Do nothing: all data is in memory."""
 
     def size(self) -> int:
         return len(self.data)
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: no file is open."""
 
 
 @attrs.frozen
 class Contents:
-    """What a segment has the ids of. `greatest`: of all that have the form of a UUIDv7."""
+    """The files and rows that a segment covers. `greatest` is the greatest of its ids that have the form of
+    a UUIDv7.
+    """
 
     files: tuple[HistoryFile, ...]
     first_row: int
@@ -105,19 +110,19 @@ class Contents:
 
 
 def names_from(file: HistoryFile, names: Sequence[str]) -> list[str]:
-    """Return the names of segments that begin with this file, that of the longest one first."""
+    """Return the names of the segments that begin with this file, longest segment first."""
     name = re.compile(rf"{file.number:010}-\d{{10}}{re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
     return sorted(filter(name.fullmatch, names), reverse=True)
 
 
 class Source(Protocol):
-    """`Table` or `Segment`."""
+    """An input of a merge: a `Table` or a `Segment`."""
 
     def part(self, number: int, parts: int) -> Table: ...
 
 
 def parts_of(records: int) -> int:
-    """Return into how many parts so many records are cut: a power of two."""
+    """Return the number of parts for a segment with this many records. It is a power of two."""
     return max(1, _buckets_of(records) // PART_BUCKETS)
 
 
@@ -126,7 +131,10 @@ def _buckets_of(records: int) -> int:
 
 
 def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: int) -> Iterator[bytes]:
-    """Merge tables into the bytes of a segment, a part in each step. `filter_bits`: for each record. Raises SegmentUnusable, for a source."""
+    """Merge the sources into the bytes of a segment, and yield them part by part.
+
+    `filter_bits` is the number of bits per record. Raises SegmentUnusable if a source cannot be read.
+    """
     buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
     filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
     sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
@@ -161,9 +169,10 @@ def _encode_buckets(table: Table, first: int, count: int, buckets: int) -> list[
 
 
 class Segment:
-    """One segment. Its file is open only while it is read. Every method that reads raises SegmentUnusable, and sets `has_failed`.
+    """One segment. Its file is open only while it is read.
 
-    `filter` None: it is not loaded, and every id may be here.
+    A failed read sets `has_failed` and raises SegmentUnusable. While `filter` is None, the filter is not loaded, and
+    any id may be in the segment.
     """
 
     def __init__(self, open_file: Callable[[], OpenFile], kind: RowKind, first_number: int) -> None:
@@ -199,7 +208,7 @@ class Segment:
         self.filter = filter_
 
     def read_ahead(self, long_hashes: Sequence[bytes]) -> None:
-        """Have the disk fetch at the same time all that `find` will read one after the other."""
+        """Ask the disk to prefetch, in parallel, the buckets that `find` will read one by one."""
         with self._opened() as file:
             for number in map(self._block_with, long_hashes):
                 begin = self._begin_of(number)
@@ -216,7 +225,7 @@ class Segment:
         return found
 
     def part(self, number: int, parts: int) -> Table:
-        """Read the records in one of so many equal ranges of hashes. `parts` is a power of two."""
+        """Divide all hashes into `parts` equal ranges, a power of two, and read the records in range `number`."""
         first, last = number * self._buckets // parts, ((number + 1) * self._buckets - 1) // parts
         with self._opened() as file:
             blocks = self._read(file, self._block_of(first), self._block_of(last) + 1)
@@ -235,7 +244,7 @@ class Segment:
         return int(self._ends[block - 1]) if block else 0
 
     def _read(self, file: OpenFile, first: int, behind: int) -> list[bytes]:
-        """Read buckets and pieces of the filter that follow each other. Raises ValueError: one is damaged."""
+        """Read consecutive buckets and pieces of the filter. Raises ValueError if one is damaged."""
         begin = self._begin_of(first)
         ends = self._ends[first:behind].tolist()
         data = file.pread(ends[-1] - begin, begin)
@@ -255,7 +264,7 @@ class Segment:
 
 
 def _read_directory(file: OpenFile) -> bytes:
-    """Raises ValueError: it is damaged."""
+    """Read the directory at the end of a segment. Raises ValueError if it is damaged."""
     end = file.size() - _FOOTER.size
     footer = file.pread(_FOOTER.size, max(end, 0))
     size, crc = _FOOTER.unpack(footer) if len(footer) == _FOOTER.size else (0, 0)

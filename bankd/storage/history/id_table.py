@@ -1,15 +1,19 @@
-"""The ids of history files as a table that is sorted by hash, in memory: what a segment of the id index is made from (id_segment.py).
+"""Build a table of the ids in history files, sorted by hash, in memory.
 
-An id is known by a 64-bit hash, and its record names its row. So the table never misses an id, and names a wrong row once in 2**64 / rows.
+The segments of the id index are written from such tables (id_segment.py).
 
-A reversal that took effect has a second record under the id that it reverses, with its amount. So the ledger learns what was returned of a transfer
-without reading its reversals, of which there may be a hundred. Here equal hashes would move money, and differently on nodes with other rows in
-memory. So these hashes have 128 bits.
+The record of an id holds a 64-bit hash and the id's row. So the table never misses an id,
+and returns a wrong row once in 2**64 / rows lookups.
 
-numpy sorts and merges, in a thread: it lets the event loop run meanwhile, and a plain Python thread stopped it for seconds.
+A reversal that took effect has a second record, with its amount, under the id that it reverses. So the ledger learns
+how much of a transfer was returned without reading its reversals, of which there may be a hundred. A collision here
+would move money, and would do so differently on nodes that have other rows in memory. So these hashes have 128 bits.
 
-Limits: the hash has no secret. Clients could make ids with equal short hashes, after some billion tries for each pair. That costs a look at the
-disk, and no id is ever confused with another one.
+numpy sorts and merges in a thread, and lets the event loop run meanwhile. The same work in plain Python would stall the
+loop for seconds.
+
+Limits: the hash has no secret key. Clients could make ids with equal short hashes, after some billion tries for each
+pair. That costs a disk read, but no id is ever confused with another one.
 """
 
 from collections.abc import Sequence
@@ -35,7 +39,7 @@ Records = npt.NDArray[np.void]
 
 
 def hash_ids(ids: Sequence[str]) -> bytes:
-    """Return the long hashes of ids, joined. They may be any strings, also such as UTF-8 cannot express (K14)."""
+    """Return the long hashes of the ids, joined. An id may be any string, even one that UTF-8 cannot encode (K14)."""
     hashes = []
     for id_ in ids:
         hasher = _HASHER.copy()  # a new one takes a third longer
@@ -49,8 +53,11 @@ def short_hashes(long_hashes: bytes) -> Hashes:
 
 
 def all_rise(ids: Sequence[str]) -> bool:
-    """Whether all ids have the form of a UUIDv7, which rises with time. Others may look like it: what counts is that equal ids give equal answers,
-    and that each has 36 bytes."""
+    """Whether all ids have the form of a UUIDv7, which rises with time.
+
+    The test is rough, and other ids may pass it. All that matters is that equal ids get equal answers, and that each id
+    that passes has 36 bytes.
+    """
     joined = "".join(ids)
     return set(map(len, ids)) == {UUID_LETTERS} and joined[14::UUID_LETTERS] == "7" * len(ids) and joined.isascii()
 
@@ -70,7 +77,7 @@ class Table:
         return cls(_sorted(_joined(ids)), _sorted(_joined(reversals)))
 
     def part(self, number: int, parts: int) -> "Table":
-        """Return the records in one of so many equal ranges of hashes. `parts` is a power of two."""
+        """Divide all hashes into `parts` equal ranges, a power of two, and return the records in range `number`."""
         ids, reversals = (edges(records, number, 1, parts) for records in (self.ids, self.reversals))
         return Table(self.ids[slice(*ids)], self.reversals[slice(*reversals)])
 
@@ -79,7 +86,10 @@ class Table:
 
 
 def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
-    """Cut all hashes into so many equal `ranges`. Return where `count` of them begin among the records, from range `first` on, and where the last ends."""
+    """Return the positions in `records` at which `count` ranges of hashes begin, and at which the last one ends.
+
+    All hashes are divided into `ranges` equal ranges, and the result starts with range `first`.
+    """
     size = 2**64 // ranges
     lasts = [number * size - 1 for number in range(max(first, 1), first + count + 1)]
     found: list[int] = records["hash"].searchsorted(np.array(lasts, np.uint64), "right").tolist()
@@ -87,7 +97,7 @@ def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
 
 
 def _joined(columns: Sequence[Records]) -> Records:
-    """As bytes: numpy would copy field by field."""
+    """Concatenate arrays of records as bytes, because numpy would otherwise copy them field by field."""
     return np.concatenate([records.view(np.uint8) for records in columns]).view(columns[0].dtype)
 
 
@@ -97,7 +107,10 @@ def _sorted(records: Records) -> Records:
 
 @attrs.define(eq=False)
 class TableBuilder:
-    """Collects the ids of one history file, block by block. `greatest`: of those that rise, and of those that they reverse."""
+    """Collects the ids of one history file, block by block.
+
+    `greatest` is the greatest UUIDv7 among these ids and the ids that they reverse.
+    """
 
     first_row: int
     end_row: int = attrs.field(init=False, default=attrs.Factory(lambda own: own.first_row, takes_self=True))
@@ -108,7 +121,9 @@ class TableBuilder:
     _amounts: list[int] = attrs.field(init=False, factory=list)
 
     def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
-        """Add the ids of the next rows. 512 take some 0.5 ms. `rows`: all of them, if they may be reversals."""
+        """Add the ids of the next rows; 512 take about 0.5 ms. If the rows may include reversals,
+        pass them as `rows`.
+        """
         self._hashes.append(short_hashes(self._hash(ids)).tobytes())
         if rows is not None and rows.reverses:
             places = [place for place in rows.reverses if rows.statuses[place] == _OK]
@@ -123,7 +138,7 @@ class TableBuilder:
         return hash_ids(ids)
 
     def table(self) -> Table:
-        """Sort; some 30 ms for a file."""
+        """Return the sorted table. This takes about 30 ms for one file."""
         ids = np.empty(self.end_row - self.first_row, ID)
         ids["hash"] = np.frombuffer(b"".join(self._hashes), "<u8")
         ids["row"] = np.arange(self.first_row, self.end_row)

@@ -1,14 +1,17 @@
-"""The history files of one node: `hist/`.
+"""Manage the history files of one node, in `hist/`.
 
-A file is complete and durable once it has its name, and never changes. Its name has a hash of its content, so a node that makes a file again, or
-receives it from a leader, gets the same one. The new copy replaces the old one.
+A file is complete and durable once it has its name, and never changes. File names contain a hash of the content, so a
+node that writes a file again, or receives it from a leader, gets the same name. The new copy replaces the old one.
 
-A file is open only while it is read. So any number of them takes no descriptors, and what is read is always what has the name now.
+A file is open only while it is read. So the number of files does not affect the number of descriptors, and a read
+always sees the file that currently has the name.
 
-A file is deleted when no kept snapshot lists it, and none in progress needs it. If a follower finds damage in one while it restores the leader's
-snapshot, it renames that file (`DAMAGED_SUFFIX`), so that the leader sends it again.
+A file is deleted when no kept snapshot lists it and no snapshot in progress needs it. If a follower finds damage in a
+file while it restores the leader's snapshot, it renames that file (`DAMAGED_SUFFIX`),
+so that the leader sends it again.
 
-The segments of the id index are in the same folder (id_segment.py). Only this node uses them, and snapshot/indexing.py says which ones it needs.
+The segments of the id index are in the same folder (id_segment.py). Only this node uses them, and snapshot/indexing.py
+decides which ones it needs.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -27,22 +30,22 @@ from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_ro
 from bankd.storage.history.format import content_hash, content_id_in, file_name
 from bankd.storage.history.reader import HistoryReader
 
-ID_BYTES: Final = 15  # in the index
-ROW_BYTES: Final = 55 + ID_BYTES  # of a transfer without texts
+ID_BYTES: Final = 15  # the disk space of one id in the index
+ROW_BYTES: Final = 55 + ID_BYTES  # the disk space of a transfer without texts
 
 
 class HistoryStore:
-    """Owned by one thread at a time. Every method raises DiskFailed."""
+    """The folder of history files. Only one thread may use it at a time. Every method may raise DiskFailed."""
 
     def __init__(self, disk: Disk, directory: Path, reserve_bytes: int = 0) -> None:
-        """List what is there, and remove unfinished files. Nothing is made before the first file is."""
+        """List the existing files, and remove unfinished ones. The folder is created only with the first file."""
         self.directory = directory
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
         self._readers: dict[str, HistoryReader] = {}  # each has the file's directory in memory
-        self._checked: set[str] = set()  # read as a whole since the process began
-        self._unlisted: set[str] = set()  # written since then, and in no snapshot yet
+        self._checked: set[str] = set()  # files that were verified completely since the process started
+        self._unlisted: set[str] = set()  # files written by this process that no snapshot lists yet
         if directory.name not in disk.listdir(directory.parent):
             return
         disk.fsync_dir(directory.parent)  # the process that made the names may have been killed before this
@@ -64,7 +67,9 @@ class HistoryStore:
         return self._sizes.get(file_name(file)) == file.size_bytes
 
     def create(self, name: str) -> PendingFile:
-        """Begin a file under a temporary name; `publish` it as `name`, or call `add` for a history file."""
+        """Begin a file under a temporary name. Finish a history file with `add`,
+        and any other file with its `publish`.
+        """
         if self.directory.name not in self._disk.listdir(self.directory.parent):
             self._disk.mkdir(self.directory)
             self._disk.fsync_dir(self.directory.parent)
@@ -79,16 +84,18 @@ class HistoryStore:
         self._unlisted.add(name)
 
     def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
-        """Raise DiskFull unless the files of so many more transfers fit, and leave what the node needs to take writes."""
+        """Raise DiskFull unless the files for `rows` more transfers fit, with enough room left for the node to
+        take writes.
+        """
         written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
         self.require_room_for(max(0, ROW_BYTES * rows - written))
 
     def require_room_for(self, size_bytes: int) -> None:
-        """The same for so many bytes."""
+        """Raise DiskFull unless `size_bytes` more fit, with enough room left for the node to take writes."""
         require_room(self._disk, self.directory, size_bytes, 2 * self._reserve_bytes)
 
     def copy(self, file: HistoryFile, source: Readable) -> None:
-        """Copy a file of another directory. Raises SnapshotDamaged: it is not the one that was listed."""
+        """Copy a history file from another directory. Raises SnapshotDamaged if its content does not match `file`."""
         copy = HistoryCopy(self, file)
         try:
             while copy.size < file.size_bytes and (data := source.pread(SYNC_BYTES, copy.size)):
@@ -98,10 +105,10 @@ class HistoryStore:
             copy.abandon()
 
     def reader(self, file: HistoryFile) -> HistoryReader:
-        """Return what reads the rows of a file.
+        """Return a reader for the rows of a file.
 
         Raises:
-          SnapshotDamaged: it is missing, or no history file.
+          SnapshotDamaged: it is missing, or is not a history file.
           HistoryUnreadable: it cannot be read.
         """
         name = file_name(file)
@@ -120,7 +127,9 @@ class HistoryStore:
         return path
 
     def check(self, file: HistoryFile) -> Iterator[None]:
-        """Read a whole file, in steps, and compare its name. Raises SnapshotDamaged and HistoryUnreadable."""
+        """Read a whole file in steps, and compare its hash with its name.
+        Raises SnapshotDamaged or HistoryUnreadable.
+        """
         name = file_name(file)
         self._checked.discard(name)
         reader = self.reader(file)
@@ -131,7 +140,7 @@ class HistoryStore:
         self._checked.add(name)
 
     def is_checked(self, file: HistoryFile) -> bool:
-        """Whether the whole file was sound since this process began."""
+        """Whether the whole file has passed `check` since this process started."""
         return file_name(file) in self._checked
 
     def set_aside(self, path: Path) -> None:
@@ -143,8 +152,10 @@ class HistoryStore:
             self._disk.fsync_dir(self.directory)
 
     def delete_others(self, listed: Collection[HistoryFile]) -> None:
-        """Delete the files that are not listed, and damaged ones. New ones stay until they were listed once: the snapshot that needs
-        them may still be written."""
+        """Delete the files that are not listed, and the damaged ones.
+
+        A new file is kept until it has been listed once, because the snapshot that needs it may still be in progress.
+        """
         if not self._sizes:
             return
         kept = {file_name(file) for file in listed}
@@ -170,7 +181,7 @@ class HistoryStore:
         return self._disk.open(self.directory / name)
 
     def copy_segment(self, name: str, source: Readable) -> None:
-        """Copy a segment of another directory. A start checks it."""
+        """Copy a segment from another directory. It is verified at the next start."""
         draft = self.create(name)
         try:
             while data := source.pread(SYNC_BYTES, draft.size):
@@ -191,7 +202,10 @@ class HistoryStore:
 
 
 class HistoryCopy:
-    """A history file that comes from elsewhere, in parts. Every method raises DiskFailed, DiskFull; then only `abandon` may follow."""
+    """Writes a history file that arrives from elsewhere in parts.
+
+    Every method may raise DiskFailed or DiskFull; after that, call only `abandon`.
+    """
 
     def __init__(self, store: HistoryStore, file: HistoryFile) -> None:
         self._store = store
@@ -208,14 +222,14 @@ class HistoryCopy:
         self._draft.append(data)
 
     def finish(self) -> None:
-        """Give it its name. Raises SnapshotDamaged: it is another file."""
+        """Publish the file under its name. Raises SnapshotDamaged if its content is not the expected one."""
         content_id = self._file.content_id
         if self._hash.digest() != content_id:
             raise damaged(self._draft.path, 0, f"content {content_id.hex()}, not {self._hash.hexdigest()}")
         self._store.add(self._draft, self._file)
 
     def abandon(self) -> None:
-        """Remove it, unless it has its name."""
+        """Remove the file, unless it has been published."""
         self._draft.abandon()
 
 
@@ -231,7 +245,7 @@ class StoredFile:
             try:
                 return file.pread(size, offset)
             except DiskFailed as error:
-                # A bad sector is damage, as in snapshots. A file that does not open may be sound.
+                # A bad sector counts as damage, as in snapshots. A failure to open does not: the file may be intact.
                 raise damaged(self._path, offset, f"to be readable ({error})") from error
 
     def size(self) -> int:

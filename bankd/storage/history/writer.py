@@ -1,4 +1,8 @@
-"""Write one history file, block by block. Each call is one bounded piece of work: `encode` takes a fraction of a millisecond, the others block."""
+"""Write one history file, block by block.
+
+Each call is one bounded piece of work. Encoding takes a fraction of a millisecond;
+`flush` and `seal` block on the disk.
+"""
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
@@ -15,7 +19,7 @@ from bankd.storage.history.store import HistoryStore
 
 
 class HistoryWriter:
-    """`flush` and `seal` raise DiskFull and DiskFailed; then only `abandon` may follow."""
+    """Writes one history file. `flush` and `seal` may raise DiskFull or DiskFailed; after that, call only `abandon`."""
 
     def __init__(self, store: HistoryStore, kind: RowKind, first_row: int, rows: int) -> None:
         self._kind = kind
@@ -33,13 +37,13 @@ class HistoryWriter:
         self._encoded.append(data)
 
     def encode_requests(self, rows: RequestRows) -> None:
-        """The same for requests."""
+        """Add the next block of requests, in memory."""
         data = encode_requests(rows)
         self._blocks.add(data, rows.indexes[0], 0)
         self._encoded.append(data)
 
     def add_page(self, page: EncodedPage) -> None:
-        """Add the next page of the table by account, after the last block; in memory."""
+        """Add the next page of the account table, in memory. Pages follow the last block."""
         self._pages.add(page.data, page.account, page.row)
         self._encoded.append(page.data)
 

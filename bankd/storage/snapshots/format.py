@@ -1,36 +1,38 @@
-"""The bytes of a snapshot file. Pure: no files.
+"""Encode and decode the bytes of a snapshot file. This module does no I/O.
 
-A snapshot is one state of the ledger, cut into chunks of at most 1 MiB; their content is up to the caller. Each
-is compressed by itself, so that reading and writing hold one of them in memory. All numbers are little-endian.
+A snapshot is one state of the ledger, cut into chunks of at most 1 MiB; their content is up to the caller. Each chunk
+is compressed separately, so reading and writing hold only one in memory. All numbers are little-endian.
 
-    header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns
-             · u64 bytes of commands in the log · 16 bytes state digest · since version 6: the history files, each with its
-             content id (16 bytes) and u64 size, after u32 how many · since version 7: the same for those of requests
-             · configuration, as the body of its log entry · u32 CRC32C of all that
+    header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns ·
+             u64 bytes of commands in the log · 16 bytes state digest · since version 6: the history files, each with
+             its content id (16 bytes) and u64 size, after u32 how many · since version 7: the same for those of
+             requests · configuration, as the body of its log entry · u32 CRC32C of all that
     chunk    u32 stored bytes · u32 CRC32C of that number and the stored bytes · one zstd frame that names its size
     footer   magic · u64 chunks · u64 content bytes, before compression · u64 bytes of the file
              · 16 bytes content id · u32 CRC32C of all that
 
-The CRC of a chunk is seeded with the one before, that of the first with the header's: a sound chunk at another
-place, or of another snapshot, does not verify. The content id is a BLAKE2b hash of everything before the footer.
+Each chunk's CRC is seeded with the previous one, and the first with the header's. So an intact chunk fails its check at
+another position or in another snapshot. The content id is a BLAKE2b hash of everything before the footer.
 
-Equal contents give equal files on every node, so that another leader can continue a transfer. That
-rests on: chunks cut alike; nothing in the header that is a node's own (its time is that of the last entry covered);
-one compression level, one thread, and one version of zstd. Where the versions differ, so do the bytes and with them the
-content id: the transfer then starts again, and nothing is mixed.
+Equal contents give equal files on every node, so that another leader can continue a transfer. For that, all nodes cut
+chunks in the same way, and the header holds nothing specific to a node (its time is that of the last entry covered).
+They also compress at the same level, in one thread, and with the same version of zstd. If the versions differ, the
+bytes and the content id may differ too. The transfer then starts again, and nothing is mixed.
 
-A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format is the
-cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it knows. Format 3
-added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6 history files, and format 7 those of requests.
+A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format
+is the cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it
+knows. Format 3 added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6
+history files, and format 7 those of requests.
 
-The oldest transfers and requests are in history files (history_format.py), which the snapshot lists. Nodes and backups know a snapshot with its history files
-as one *stream*: the snapshot's file, then each history file, in order. Its size is that of all, its content id that of the snapshot's
-file, which names the others by their hashes.
+The oldest transfers and requests are in history files (history/format.py), which the snapshot lists. Nodes and backups
+treat a snapshot and its history files as one *stream*: the snapshot's file, then each history file in order. The
+stream's size is the sum of all files. Its content id is that of the snapshot's file, which contains the hashes of
+the others.
 
 Limits: the header's layout up to its size, and its CRC at its end, are the same in all versions.
 
-A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits; since format 6 `<index>-<term>.state`, because it is no backup
-without its history files.
+A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits. Since format 6 it is called
+`<index>-<term>.state`, because it is not a complete backup without its history files.
 """
 
 import hashlib
@@ -50,7 +52,7 @@ from bankd.storage.files.damage import damaged
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, STATE_SUFFIX
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
-CHUNK_BYTES_MAX: Final = 1 << 20  # of content; the unit of work, of memory, and of loss of time when one is slow
+CHUNK_BYTES_MAX: Final = 1 << 20  # of content; this bounds the time and the memory that one step takes
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
 CONTENT_ID_BYTES: Final = 16
 DIGEST_BYTES: Final = 16
@@ -79,21 +81,21 @@ CHUNK_HEADER_BYTES: Final = _CHUNK.size
 
 @attrs.frozen
 class SnapshotHeader:
-    """Which state this is: that after the entry at `index`, whose term was `term` and whose time was `time_ns`."""
+    """Identifies the state in a snapshot: the state after the entry with this `index`, `term` and `time_ns`."""
 
     cluster_id: ClusterId
     index: LogIndex
     term: Term
     time_ns: TimeNs
-    commands_bytes: int  # in all entries up to there: where the next snapshot is due follows from it
+    commands_bytes: int  # in all entries up to `index`; this decides where the next snapshot is due
     digest: bytes
     configuration: bytes  # the newest one at `index`, as the body of its entry; opaque here
     cluster_version: int = CLUSTER_VERSION_FIRST
-    files: tuple[HistoryFile, ...] = ()  # with the oldest transfers, then those with the oldest requests
+    files: tuple[HistoryFile, ...] = ()  # the files of transfers, then the files of requests
 
     @property
     def history_bytes(self) -> int:
-        """How much follows the snapshot's file in its stream."""
+        """The number of bytes that follow the snapshot's own file in its stream."""
         return sum(file.size_bytes for file in self.files)
 
 
@@ -106,7 +108,7 @@ class Footer:
 
 
 def stored_bytes_max(content_bytes: int) -> int:
-    """Return the most that zstd makes of that much content: its own bound, rounded up."""
+    """Return the largest size that zstd can produce for this much content. It is zstd's own bound, rounded up."""
     return content_bytes + (content_bytes >> 8) + 64
 
 
@@ -150,7 +152,10 @@ def _encode_files(header: SnapshotHeader) -> bytes:
 
 
 def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], bytes] | None:
-    """Return the history files that are listed after the fixed part of a header, and what follows them. None: they do not fit."""
+    """Decode the lists of history files that follow the fixed part of a header.
+
+    Return the files and the remaining bytes, or None if the lists are longer than the data.
+    """
     files = list[HistoryFile]()
     for kind in filed_kinds(version - 1):
         if len(data) < _LENGTH.size:
@@ -165,7 +170,10 @@ def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], b
 
 
 def own_bytes(data: bytes, stream_bytes: int) -> int | None:
-    """Return how much of a stream is the snapshot's own file. `data`: its first bytes. None: they do not have the whole header, or it is damaged."""
+    """Return how many bytes of a stream are the snapshot's own file.
+
+    `data` is the beginning of the stream. Return None if the header in it is incomplete or damaged.
+    """
     encoded = _sound_header(data)
     if encoded is None:
         return None
@@ -176,12 +184,12 @@ def own_bytes(data: bytes, stream_bytes: int) -> int | None:
 
 
 def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tuple[SnapshotHeader, bytes]:
-    """Return the header of the snapshot `path`, whose bytes begin with `data`, and those bytes that it takes.
+    """Decode the header at the beginning of `data`, which was read from `path`. Return it together with its raw bytes.
 
-    `cluster_id` None: any cluster's.
+    With `cluster_id` None, a snapshot of any cluster is accepted.
 
     Raises:
-      SnapshotDamaged: it is broken.
+      SnapshotDamaged: the header is damaged.
       DataDirForeign: another cluster or a newer program wrote it.
     """
     encoded = _sound_header(data)
@@ -225,9 +233,10 @@ def ends_with_footer(data: bytes) -> bool:
 
 
 def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:
-    """Return the footer that `data`, the last bytes of the snapshot `path`, must be.
+    """Decode the footer in `data`, the last bytes of the snapshot `path`.
 
-    Raises SnapshotDamaged: the snapshot is not sealed, was cut, or continues after its footer.
+    Raises:
+      SnapshotDamaged: the snapshot is not sealed, was truncated, or continues after its footer.
     """
     offset = max(file_bytes - FOOTER_BYTES, 0)
     if not ends_with_footer(data):
@@ -242,7 +251,7 @@ def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:
 
 
 def stored_bytes(chunk_header: bytes) -> int:
-    """Return how many bytes follow a chunk's header, as it says: to be checked before they are read."""
+    """Return the length that a chunk's header claims. The caller must check it before reading that many bytes."""
     (size,) = _LENGTH.unpack_from(chunk_header)
     return int(size)
 
@@ -250,7 +259,7 @@ def stored_bytes(chunk_header: bytes) -> int:
 class ChunkCodec:
     """Encodes or decodes the chunks of one snapshot in order, and computes what its footer must say.
 
-    Writing and reading both count with it, so a file reads well only if both have seen the same.
+    Writer and reader both use it, so a file passes verification only if the reader sees exactly what was written.
     """
 
     def __init__(self, header: bytes) -> None:
@@ -271,9 +280,10 @@ class ChunkCodec:
         return chunk
 
     def decode_chunk(self, decompressor: zstandard.ZstdDecompressor, chunk: bytes) -> bytes:
-        """Return the content of the chunk that comes next, and count it.
+        """Return the content of the next chunk, and count it.
 
-        Raises ValueError: it is not; the message says what was expected.
+        Raises:
+          ValueError: the chunk is damaged or out of place. The message says what was expected.
         """
         length, crc = _CHUNK.unpack_from(chunk)
         stored = chunk[CHUNK_HEADER_BYTES:]
@@ -297,8 +307,8 @@ class ChunkCodec:
 
 
 def _decompress(decompressor: zstandard.ZstdDecompressor, stored: bytes) -> bytes:
-    # A sound checksum says that a peer sent these bytes, not that they are sane: the frame's own size is what zstd
-    # allocates, so it is checked first. More than it says is never written.
+    # A correct checksum shows only that a peer sent these bytes, not that they are sane. zstd allocates the size that
+    # the frame declares, and never writes more, so that size is checked first.
     try:
         content_bytes = zstandard.frame_content_size(stored)
         if not 0 < content_bytes <= CHUNK_BYTES_MAX:
@@ -345,6 +355,6 @@ def file_name(index: LogIndex, term: Term, cluster_version: int = CLUSTER_VERSIO
 
 
 def place_in_log(name: str) -> tuple[LogIndex, Term] | None:
-    """Return the index and the term in a snapshot's name; None: no snapshot is called that."""
+    """Return the index and the term in a snapshot's name, or None if it is not the name of a snapshot."""
     match = _NAME.fullmatch(name)
     return None if match is None else (LogIndex(int(match[1])), Term(int(match[2])))

@@ -1,14 +1,14 @@
-"""Read a snapshot file: its header, its content chunk by chunk, its raw bytes for a peer.
+"""Read a snapshot file: its header, its content chunk by chunk, or its raw bytes for a peer.
 
-Opening reads both ends of the file, so that a file which was cut, or continues after its footer, does not open. The
-rest is verified by reading it all; no length is believed before it was compared with what a chunk and the
-file can hold. A place that the disk cannot read is damage like any other: the file was whole when it was sealed, and
-reading puts nothing in doubt that was written since.
+Opening reads both ends of the file, so it fails if the file was truncated or continues after its footer. The rest is
+verified only when it is read. Every length is checked against the limits of a chunk and of the file before it is used.
+A read error counts as damage to the file and not as a failure of the disk: the file was complete when it was sealed,
+and a failed read casts no doubt on anything written since.
 
-A reader keeps its file readable when the store deletes it.
+A reader can still read its file after the store has deleted it.
 
-Since format 6 a snapshot lists history files. In a backup they follow in the same file; in a data directory, or a folder of backups, each is a file
-of its own. `open_history` finds both.
+Since format 6 a snapshot lists history files. In a backup they follow in the same file. In a data directory or a folder
+of backups, each is a separate file. `open_history` handles both cases.
 """
 
 from bisect import bisect_right
@@ -44,7 +44,7 @@ OpenHistory = Callable[[HistoryFile], DiskFile]  # raises SnapshotDamaged
 
 
 class FilePart:
-    """A part of an open file, as a file that can only be read."""
+    """A read-only view of a part of an open file."""
 
     def __init__(self, file: DiskFile, begin: int, size_bytes: int) -> None:
         self._file = file
@@ -58,7 +58,7 @@ class FilePart:
         return max(0, min(self._size_bytes, self._file.size() - self._begin))
 
     def read_ahead(self, size: int, offset: int) -> None:
-        """It is read in order."""
+        """Do nothing: a part is read sequentially."""
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         raise AssertionError("a part of a file is only read")
@@ -70,16 +70,16 @@ class FilePart:
         raise AssertionError("a part of a file is only read")
 
     def close(self) -> None:
-        """The whole file stays open."""
+        """Do nothing: the underlying file stays open."""
 
 
 class SnapshotReader:
-    """One open snapshot. Owned by one thread at a time."""
+    """One open snapshot. Only one thread may use it at a time."""
 
     def __init__(
         self, path: Path, file: DiskFile, cluster_id: ClusterId | None, open_history: OpenHistory | None = None
     ) -> None:
-        """Take over an open file; see `open`. `cluster_id` None: any cluster's."""
+        """Take over an open file; see `open`. With `cluster_id` None, a snapshot of any cluster is accepted."""
         self.path = path
         self._file = file
         self._open_history = open_history
@@ -96,10 +96,10 @@ class SnapshotReader:
 
     @classmethod
     def open(cls, disk: Disk, path: Path, cluster_id: ClusterId) -> "SnapshotReader":
-        """Open a snapshot whose header and footer are sound. What is between them is not yet verified.
+        """Open a snapshot, and verify its header and footer. The chunks between them are not verified yet.
 
         Raises:
-          SnapshotDamaged: they are not.
+          SnapshotDamaged: the header or the footer is damaged.
           DataDirForeign: another cluster or a newer program wrote it.
           DiskFailed: it cannot be opened.
         """
@@ -112,7 +112,7 @@ class SnapshotReader:
 
     @property
     def ref(self) -> SnapshotRef:
-        """What the snapshot is known by among nodes."""
+        """The reference by which nodes identify this snapshot."""
         size_bytes = self._size + self.header.history_bytes
         return SnapshotRef(self.header.index, self.header.term, size_bytes, self._footer.content_id)
 
@@ -123,19 +123,18 @@ class SnapshotReader:
 
     @property
     def content_bytes(self) -> int:
-        """How much all chunks hold, before compression."""
+        """The total size of all chunks before compression."""
         return self._footer.content_bytes
 
     @property
     def chunk_count(self) -> int:
-        """How many `chunks` gives."""
+        """The number of chunks that `chunks` yields."""
         return self._footer.chunks
 
     def chunks(self) -> Iterator[bytes]:
-        """Give the chunks as they were added, each verified. All of them count only once the iteration has ended:
-        the last step verifies that none is missing.
+        """Yield the chunks in the order in which they were added, verifying each. Raises SnapshotDamaged.
 
-        Raises SnapshotDamaged.
+        Do not rely on them before the iteration has ended, because only its last step verifies that none is missing.
         """
         tally = ChunkCodec(self._encoded_header)
         decompressor = zstandard.ZstdDecompressor()
@@ -160,7 +159,10 @@ class SnapshotReader:
             raise damaged(self.path, offset, f"to be readable ({error})") from error
 
     def history_at(self, offset: int) -> int | None:
-        """Return the place in the header of the history file that has this byte of the stream; None: it is the snapshot's own, or behind the end."""
+        """Return the position, in the header's list, of the history file that holds this byte of the stream.
+
+        Return None if the byte is in the snapshot's own file, or beyond the end.
+        """
         begins = self._history_begins
         return bisect_right(begins, offset) - 1 if begins[0] <= offset < begins[-1] else None
 
@@ -170,7 +172,7 @@ class SnapshotReader:
         return list(accumulate((file.size_bytes for file in self.header.files), initial=self._size))
 
     def open_history(self, file: HistoryFile) -> DiskFile:
-        """Open a history file that the header lists. Raises SnapshotDamaged: there is none."""
+        """Open a history file that the header lists. Raises SnapshotDamaged if it is missing."""
         if self.is_stream:
             begin = self._history_begins[self.header.files.index(file)]
             part = FilePart(self._file, begin, file.size_bytes)

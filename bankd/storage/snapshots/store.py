@@ -1,17 +1,19 @@
-"""The snapshots of one node: which there are, which are sound, and which may go.
+"""Manage the snapshots of one node: list them, track which are damaged, and delete old ones.
 
-Two are kept: if the newest is damaged, the older one and the log after it lead to the same state. A damaged one is never
-taken, and reported by name with the reason. It is left as it is, as evidence and because a part of it may be all that
-there is, until a newer snapshot has been sealed: then it is worth nothing.
+Two snapshots are kept: if the newest is damaged, the older one and the log after it lead to the same state. A damaged
+snapshot is never used, and is reported with its name and the reason. It is left unchanged until a newer snapshot has
+been sealed, as evidence and because it may hold the only copy of some data.
 
 Rules:
-- A file ends in .snap only if its content was durable before (pending_file.py); `open` makes the names durable, so
-  what the store lists stays.
-- An older snapshot is deleted only after the newer one is durable. A crash between the two leaves one too many,
-  which goes with the next seal. Deletions are made durable too, or crashes could let files gather.
-- One writer and one receiver at a time, each with its own temporary file.
-- History files are deleted after the last snapshot that lists them. A snapshot counts without them: a start needs only their ids (snapshot/indexing.py).
-- Programs that know no history files would take the log for damaged. So META says before the first such snapshot that they must not start here.
+- A file gets a snapshot's name only after its content is durable (files/pending_file.py). `open` makes the names
+  durable, so a listed snapshot survives a crash.
+- An older snapshot is deleted only after the newer one is durable. A crash between the two leaves an extra one, which
+  the next seal deletes. Deletions are made durable too; otherwise files could pile up over several crashes.
+- There is at most one writer and one receiver at a time, each with its own temporary file.
+- A history file is deleted after the last snapshot that lists it. A snapshot is usable without its history files,
+  because a start needs only their ids (snapshot/indexing.py).
+- Programs that do not know history files would take the log for damaged. So before the first snapshot that may list
+  them, META is changed to keep those programs from starting here.
 
 Limits: a sealed snapshot is not read again before it is needed.
 """
@@ -43,8 +45,10 @@ _RECEIVING: Final = f"receiving{TEMPORARY_SUFFIX}"
 
 
 class SnapshotGone(Exception):
-    """The snapshot has been deleted, or found damaged, since it was listed. Raised by `SnapshotStore.open_snapshot`, caught
-    by who asked: there is another one, or soon will be."""
+    """The snapshot was deleted or found damaged after it was listed.
+
+    `SnapshotStore.open_snapshot` raises this. Its caller catches it, because another snapshot exists or soon will.
+    """
 
 
 @attrs.frozen
@@ -67,12 +71,12 @@ class DamagedSnapshot:
 
 
 class SnapshotStore:
-    """The snapshot directory of one node. Owned by one thread at a time; every method raises DiskFailed."""
+    """The snapshot directory of one node. Only one thread may use it at a time. Every method may raise DiskFailed."""
 
     def __init__(
         self, disk: Disk, directory: Path, cluster_id: ClusterId, reserve_bytes: int, version_max: int
     ) -> None:
-        """See `open`."""
+        """Use `open` to create a store."""
         self._disk = disk
         self._directory = directory
         self.cluster_id = cluster_id
@@ -94,17 +98,20 @@ class SnapshotStore:
         reserve_bytes: int = 0,
         version_max: int = CLUSTER_VERSION_NEWEST,
     ) -> "SnapshotStore":
-        """Make the directory if it is missing, remove what a crash left of unfinished snapshots, list the others.
+        """Open the directory, creating it if necessary. Remove unfinished snapshots left by a crash,
+        and list the others.
 
-        `reserve_bytes`: the room on the disk that no snapshot takes; the log may need it. `version_max`: see `core.versions`.
+        Snapshots leave `reserve_bytes` of the disk free for the log. `version_max` is the newest cluster version that
+        this program reads (see `core.versions`).
 
         Raises:
-          DataDirForeign: a snapshot of another cluster, or of a newer program.
+          DataDirForeign: a snapshot belongs to another cluster, or a newer program wrote it.
           DiskFailed, DiskFull.
         """
         disk.mkdir(directory)
         store = cls(disk, directory, cluster_id, reserve_bytes, version_max)
-        # At every start: the process that made the directory or a name in it may have been killed before this.
+        # Sync at every start: the process that created the directory or a file in it may have been killed before
+        # its sync.
         disk.fsync_dir(directory.parent)
         disk.fsync_dir(directory)
         for name in disk.listdir(directory):
@@ -116,7 +123,7 @@ class SnapshotStore:
 
     @property
     def snapshots(self) -> tuple[SnapshotRef, ...]:
-        """Those that are durable and not known to be damaged, the newest first."""
+        """The snapshots that are durable and not known to be damaged, newest first."""
         return tuple([stored.ref for stored in self._snapshots])
 
     @property
@@ -126,17 +133,19 @@ class SnapshotStore:
 
     @property
     def damaged(self) -> tuple[DamagedSnapshot, ...]:
-        """What was found damaged, in the order of finding."""
+        """The damaged snapshots, in the order in which they were found."""
         return tuple(self._damaged)
 
     @property
     def covered_index(self) -> LogIndex:
-        """Up to here every entry is covered twice: the log after it is enough, whichever snapshot is damaged."""
+        """The index up to which two snapshots cover the log. The log after it is enough even if one of them
+        is damaged.
+        """
         return self._snapshots[SNAPSHOTS_KEPT - 1].ref.index if len(self._snapshots) >= SNAPSHOTS_KEPT else LogIndex(0)
 
     @property
     def size_bytes(self) -> int:
-        """The room that sound snapshots and those in the making take, with all history files."""
+        """The total size of the intact snapshots, of those in progress, and of all history files."""
         unfinished = sum(draft.size for draft in self._pending_files.values() if draft.is_open)
         return unfinished + sum(stored.own_bytes for stored in self._snapshots) + self.history.size_bytes
 
@@ -154,7 +163,7 @@ class SnapshotStore:
             raise
 
     def receive(self, snapshot: SnapshotRef) -> IncomingSnapshot:
-        """Continue to receive that snapshot, or begin. Another one that was being received is abandoned.
+        """Begin or resume receiving this snapshot. Any other snapshot that was being received is abandoned.
 
         Raises DiskFailed, DiskFull: nothing was begun.
         """
@@ -170,7 +179,8 @@ class SnapshotStore:
         return self._receiving
 
     def open_snapshot(self, snapshot: SnapshotRef) -> SnapshotReader:
-        """Open one of `snapshots`, to read or to send it. What it gives must be verified, by `chunks` or by the receiver.
+        """Open one of `snapshots`, to read or to send it. Its data must still be verified,
+        by `chunks` or by the receiver.
 
         Raises:
           SnapshotGone: it was deleted, or found damaged.
@@ -182,7 +192,7 @@ class SnapshotStore:
         path = self._directory / stored.name
         try:
             reader = self._open(path)
-        except DiskFailed as error:  # an operator deleted it; if the disk fails, the next write shows that
+        except DiskFailed as error:  # an operator deleted it; a failing disk shows at the next write
             raise damaged(path, 0, f"a file that can be opened ({error})") from error
         if reader.ref != snapshot:
             reader.close()
@@ -190,7 +200,7 @@ class SnapshotStore:
         return reader
 
     def mark_damaged(self, snapshot: SnapshotRef, reason: str) -> None:
-        """Take note that a snapshot was found damaged when it was read."""
+        """Record that a snapshot was found damaged when it was read."""
         if (stored := self._find(snapshot)) is not None:
             self._snapshots.remove(stored)
             self._damaged.append(DamagedSnapshot(stored.name, reason))
@@ -248,7 +258,7 @@ class SnapshotStore:
             self._delete_history()
 
     def _delete_older(self) -> None:
-        """Delete what is older than the newest sound snapshot and not one of those kept, damaged or not."""
+        """Delete all snapshots, damaged or not, that are older than the newest intact one and are not kept."""
         kept = {stored.name for stored in self._snapshots[:SNAPSHOTS_KEPT]}
         newest = _place(self._snapshots[0].ref)
         older = [
@@ -264,10 +274,11 @@ class SnapshotStore:
         self._damaged = [other for other in self._damaged if other.name not in older]
 
     def _delete_history(self) -> None:
-        """Delete the history files that no snapshot lists, also none that is being received.
+        """Delete the history files that no snapshot lists, counting one that is being received.
 
-        Only after the newest snapshot was published, of all that are there, damaged or not: the state of this node may be later than a snapshot of the
-        leader, and need more files.
+        Call this only after publishing a snapshot that is newer than all others in the directory, including damaged
+        ones. Otherwise this node's state may be ahead of a snapshot from the leader,
+        and need more files than that lists.
         """
         listed = [stored.files for stored in self._snapshots]
         if self._receiving is not None and self._receiving.is_open:

@@ -3,14 +3,16 @@
 Each call is one bounded piece of blocking work, so the caller can pace it, and the log does not wait. Memory holds one
 chunk and its compressed form. Compressing and hashing let other threads run.
 
-A receiver says how much of a snapshot it has, and the sender continues from there (core/raft/snapshot_sender.py). So a repeated piece is
-harmless, a piece after a gap is not taken, and after a lost connection or a change of leader the transfer continues:
-equal content ids are equal bytes. This works within one process only: a restarted node begins at 0 (pending_file.py).
+A receiver reports how much of a snapshot it has, and the sender continues from there (core/raft/snapshot_sender.py). So
+a repeated piece is harmless, and a piece after a gap is ignored. The transfer also continues after a lost connection or
+a change of leader, because equal content ids mean equal bytes. This works within one process only: a restarted node
+begins at 0 (files/pending_file.py).
 
-A snapshot that lists history files is received as a stream (snapshot_format.py). The receiver skips those that it has.
+A snapshot that lists history files is received as a stream (format.py). The receiver skips the files that it
+already has.
 
-Nothing is allocated because a peer says so, and nothing that it sent is used before `chunks` has ended.
-Whether there is room for the whole is checked first (`SnapshotStore.receive`).
+No memory is allocated for a size that a peer merely claims, and nothing that a peer sent is used before `chunks` has
+ended. `SnapshotStore.receive` first checks that the disk has room for the whole stream.
 """
 
 from collections.abc import Callable, Iterator
@@ -39,10 +41,10 @@ Publish = Callable[[PendingFile, SnapshotRef, SnapshotHeader], None]  # makes th
 
 
 class SnapshotWriter:
-    """One snapshot being written; see `SnapshotStore.begin`. Owned by one thread at a time.
+    """One snapshot being written; see `SnapshotStore.begin`. Only one thread may use it at a time.
 
-    `add` and `seal` raise DiskFull and DiskFailed; then only `abandon` may follow. After DiskFull the node continues
-    without this snapshot.
+    `add` and `seal` may raise DiskFull or DiskFailed; after that, call only `abandon`. After DiskFull the node
+    continues without this snapshot.
     """
 
     def __init__(self, draft: PendingFile, header: SnapshotHeader, publish: Publish) -> None:
@@ -55,11 +57,13 @@ class SnapshotWriter:
         self._tally = ChunkCodec(encoded)
 
     def add(self, content: bytes) -> None:
-        """Append one chunk: 1 byte to `CHUNK_BYTES_MAX`. It is read back as it is, not joined with others."""
+        """Append one chunk of 1 to `CHUNK_BYTES_MAX` bytes. A reader gets it back as the same chunk."""
         self._pending.append(self._tally.encode_chunk(self._compressor, content))
 
     def seal(self) -> SnapshotRef:
-        """Make the snapshot durable under its name, and delete older ones that are not kept. Call nothing afterwards."""
+        """Make the snapshot durable under its name, and delete older ones that are not kept.
+        Call nothing afterwards.
+        """
         footer = self._tally.footer()
         self._pending.append(encode_footer(footer))
         header = self._header
@@ -74,11 +78,13 @@ class SnapshotWriter:
 
 
 class IncomingSnapshot:
-    """One snapshot being received; see `SnapshotStore.receive`. Owned by one thread at a time.
+    """One snapshot being received; see `SnapshotStore.receive`. Only one thread may use it at a time.
 
-    `write` and `seal` raise DiskFull and DiskFailed, `write` and `chunks` SnapshotDamaged, `chunks` DataDirForeign; then
-    only `abandon` may follow. After DiskFull and SnapshotDamaged the node continues, and the transfer may start again; after
-    DataDirForeign it continues too, but the same bytes would be refused again.
+    After any of these errors, call only `abandon`:
+    - DiskFull or DiskFailed, from `write` or `seal`. After DiskFull the node continues,
+      and the transfer may start again.
+    - SnapshotDamaged, from `write` or `chunks`. The node continues, and the transfer may start again.
+    - DataDirForeign, from `chunks`. The node continues, but the same bytes would be refused again.
     """
 
     def __init__(
@@ -95,7 +101,7 @@ class IncomingSnapshot:
         self._publish = publish
         self._history = IncomingHistory(history)
         self._first_bytes = b""
-        self._own_bytes: int | None = None  # how much of the stream is the snapshot's own file; None: not known yet
+        self._own_bytes: int | None = None  # the size of the snapshot's own file, once its header has arrived
         self._verified = False
         self._header: SnapshotHeader | None = None
 
@@ -105,7 +111,7 @@ class IncomingSnapshot:
 
     @property
     def received_bytes(self) -> int:
-        """How much is here, from the start: where the sender continues."""
+        """How many bytes of the stream are here. The sender continues at this offset."""
         return self._pending.size + self._history.received_bytes
 
     @property
@@ -113,7 +119,7 @@ class IncomingSnapshot:
         return self.received_bytes == self.snapshot.size_bytes
 
     def write(self, data: bytes, offset: int) -> int:
-        """Take what of `data` is new and follows without a gap; return how much is here."""
+        """Store the part of `data` that is new and follows without a gap. Return `received_bytes`."""
         end = offset + len(data)
         if end > self.snapshot.size_bytes:
             raise damaged(self._pending.path, self.snapshot.size_bytes, f"the end of the snapshot, not {end} bytes")
@@ -127,7 +133,7 @@ class IncomingSnapshot:
         return self._history.files
 
     def _take(self, data: bytes) -> None:
-        """Take what belongs to the file in progress."""
+        """Store the part of `data` that belongs to the current file of the stream."""
         if self._own_bytes is None:
             self._first_bytes += data[: HEADER_BYTES_MAX - len(self._first_bytes)]
             self._own_bytes = own_bytes(self._first_bytes, self.snapshot.size_bytes)
@@ -147,7 +153,7 @@ class IncomingSnapshot:
 
     @property
     def header(self) -> SnapshotHeader:
-        """What it says of itself; there once `chunks` has given the first."""
+        """The snapshot's header. It is available once `chunks` has yielded the first chunk."""
         assert self._header is not None, "the header was not read yet"
         return self._header
 
@@ -165,13 +171,17 @@ class IncomingSnapshot:
         self._verified = True
 
     def seal(self) -> SnapshotRef:
-        """Make the snapshot durable under its name, and delete older ones that are not kept. Call nothing afterwards."""
+        """Make the snapshot durable under its name, and delete older ones that are not kept.
+        Call nothing afterwards.
+        """
         assert self._verified, "sealed before it was verified"
         self._publish(self._pending, self.snapshot, self.header)
         return self.snapshot
 
     def abandon(self) -> None:
-        """Remove what was received, except complete history files. Does nothing once the snapshot is sealed or abandoned."""
+        """Remove what was received, except complete history files. Does nothing once the snapshot is sealed
+        or abandoned.
+        """
         self._history.abandon()
         self._pending.abandon()
 
@@ -182,7 +192,7 @@ class IncomingHistory:
     def __init__(self, store: HistoryStore) -> None:
         self.files: tuple[HistoryFile, ...] = ()
         self._store = store
-        self._number = 0  # the place of the file in progress
+        self._number = 0  # the position of the current file in `files`
         self._complete_bytes = 0
         self._draft: PendingFile | None = None
         self._hash = content_hash()
@@ -196,7 +206,10 @@ class IncomingHistory:
         self._skip()
 
     def take(self, data: bytes) -> None:
-        """Take what belongs to the file in progress. Raises SnapshotDamaged: the file is not the one that the snapshot lists."""
+        """Store the part of `data` that belongs to the current file.
+
+        Raises SnapshotDamaged if the complete file is not the one that the snapshot lists.
+        """
         file = self.files[self._number]
         if self._draft is None:
             self._draft, self._hash = self._store.create("receiving"), content_hash()

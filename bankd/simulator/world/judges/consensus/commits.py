@@ -1,11 +1,14 @@
-"""S4 and S1: there is one chain of committed entries. It only grows, a quorum has each entry on disk, and leaders have it all.
+"""S4, S1: there is one chain of committed entries.
 
-The chain grows when a leader's commit index passes its end. Then the judge counts which nodes have the last new entry on disk.
-That entry must be of the term that the node leads (paper 5.4.2, figure 8). The commit indexes of all others must stay inside
-the chain, over the same entries. A quorum by any configuration counts that the leader had in this turn.
+The chain only grows, a quorum has each entry on disk, and every leader has all of it.
 
-Committed entries stay on the disks of a majority, in logs or covered by durable snapshots. The majority is that of the newest
-committed configuration; during a change, of the new voters or, if the change was given up, of the old ones.
+The chain grows when a leader's commit index passes its end. The judge then counts which nodes have the last new entry
+on disk. They must be a quorum in one of the configurations that the leader had in this turn, and the entry must be of
+the term that the node leads (paper 5.4.2, figure 8). All other nodes may commit only entries that are in the chain.
+
+Committed entries must stay on the disks of a majority, in logs or covered by durable snapshots. The majority is that of
+the newest committed configuration. During a change it is a majority of the new voters or, if the change is abandoned,
+of the old ones.
 
 The first entry is committed from the start.
 """
@@ -48,7 +51,10 @@ class Commits:
             raise node.violation("S4", f"leads term {node.leads} without {name(last)}, which is committed")
 
     def check_kept(self) -> None:
-        """Committed entries must still be on the disks of a majority. What the plan destroyed counts as being there."""
+        """Check that the committed entries are still on the disks of a majority.
+
+        Data that the plan destroyed counts as still present.
+        """
         members = self._cluster.members
         kept = max(self._kept_by(half) for half in (members.voters, members.voters_outgoing) if half)
         if kept < len(self._chain):
@@ -56,7 +62,7 @@ class Commits:
             raise Violation("S1", f"{lost} is committed, and neither logs nor snapshots of a majority hold it any more")
 
     def _kept_by(self, voters: frozenset[NodeId]) -> int:
-        """Up to where a majority of these has the chain."""
+        """Return the index up to which a majority of these voters holds the chain."""
         cluster = self._cluster
         reached = sorted(max(map(cluster.reach, cluster.nodes[voter].counted), default=0) for voter in voters)
         return reached[(len(reached) - 1) // 2]

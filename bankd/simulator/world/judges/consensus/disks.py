@@ -1,15 +1,18 @@
-"""D1: after a crash the disk has everything durable, and a prefix of the other writes. Terms never fall there.
+"""D1: after a crash the disk has everything durable, and a prefix of the other writes.
+The term on a disk never decreases.
 
-So a start may find one of a few states: the durable one, the durable one with the first write in progress, with the first two,
-and so on. Entries that two snapshots cover may be deleted. If the log does not reach the snapshot that the node starts from,
-the node begins a new log after that: a crash between installing a snapshot and writing the log leaves this.
+So a start may find one of a few states: the durable one, the durable one with the first write in progress, with the
+first two, and so on. Entries that two snapshots cover may be deleted. If the log does not reach the snapshot that the
+node starts from, the node begins a new log after the snapshot. That happens after a crash between installing a snapshot
+and writing the log.
 
-If the plan replaces a directory, the judge accepts what is there, and other judges check the consequences. For rot there is no
-such excuse: a node must detect it, and continue without the damaged file. If that is the log, the node begins an empty one and
-says that it must be refilled. Its term and vote must still be those that were durable (`refills` judges what it may do then).
+If the plan replaces a directory, the judge accepts what is there, and other judges check the consequences. Flipped bits
+are no such excuse: a node must detect it, and continue without the damaged file. If that is the log, the node begins an
+empty one and says that it must be refilled. Its term and vote must still be those that were durable (`refills` judges
+what it may do then).
 
-D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator itself
-ends a process whose disk fails, so tests of whole programs check that.
+D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator
+itself ends a process whose disk fails, so tests of whole programs check that.
 """
 
 from collections.abc import Iterator
@@ -53,8 +56,10 @@ class Disks:
         node.writes.append(persist)
 
     def durable(self, node: NodeRecord, write_seq: int) -> bool:
-        """All writes up to this number are durable, and messages that waited for them leave. Returns whether the node began a
-        new log."""
+        """Record that all writes up to this number are durable, and judge the messages that waited for them.
+
+        Return whether the node began a new log.
+        """
         if not node.running:
             raise node.violation("D2", f"write {write_seq} completes for a process that has ended")
         has_new_log = False
@@ -72,7 +77,9 @@ class Disks:
     # Starts
 
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent) -> None:
-        """A process accepted what it found, so that is durable now. `before`: what was durable until then."""
+        """Check the state that a process started with, and record it as durable. `before` is what was durable
+        until then.
+        """
         recovered = found.recovered
         is_whole = not node.durable_state.term or _is_prefix(node, found)
         has_new_log = found.refilling and _is_new_log(node, found)
@@ -101,7 +108,10 @@ def _is_prefix(node: NodeRecord, found: StartupState) -> bool:
 
 
 def _candidates(node: NodeRecord, restored: SnapshotRef | None) -> Iterator[tuple[Log, HardState]]:
-    """The logs and hard states that a start may find. A node whose log does not reach the restored snapshot begins a new one there."""
+    """Yield the logs and hard states that a start may find.
+
+    If a log does not reach the restored snapshot, the node begins a new log after that snapshot.
+    """
     log, state = node.durable.copy(), node.durable_state
     for write in [None, *node.writes]:
         if write is not None:

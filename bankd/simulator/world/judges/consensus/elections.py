@@ -1,11 +1,12 @@
 """S2: a term has at most one leader, elected by a quorum of durable votes. A node votes once in a term.
 
-The newest configuration in the candidate's own log says which voters are a quorum, so votes of learners do not count. A vote
-counts when it is durable; `sent_messages` checks that no node sends it before. A vote that a crash lost was never given.
+The newest configuration in the candidate's own log says which voters are a quorum, so votes of learners do not count. A
+vote counts when it is durable; `sent_messages` checks that no node sends it before.
+A vote that is lost in a crash counts as never given.
 
 S4: no node votes for a candidate whose log ends before its own (paper 5.4.1).
 
-V1: a follower gives up a leader before the election timeout only if the process that led has ended.
+V1: a follower gives up on a leader before the election timeout only if the process that led has ended.
 """
 
 from collections.abc import Iterable
@@ -21,11 +22,11 @@ class Elections:
     def __init__(self, cluster: ClusterRecord) -> None:
         self._cluster = cluster
         self.leaders: dict[Term, NodeId] = {}
-        self._votes: dict[Term, dict[NodeId, NodeId]] = {}  # by voter: for whom
+        self._votes: dict[Term, dict[NodeId, NodeId]] = {}  # by term and voter: the chosen candidate
         self._campaigns: dict[tuple[Term, NodeId], tuple[Term, LogIndex]] = {}  # where each candidate's log ends
 
     def voted(self, voter: NodeRecord, state: HardState) -> None:
-        """A hard state is durable."""
+        """Record the vote in a hard state that has become durable."""
         if state.voted_for is None:
             return
         first = self._votes.setdefault(state.term, {}).setdefault(voter.name, state.voted_for)

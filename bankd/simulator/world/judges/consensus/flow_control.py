@@ -1,16 +1,17 @@
 """B1: what a leader has in flight, and what waits for it, is bounded (core/raft/options.py).
 
 - An append has at most `append_bytes_max`, unless it has a single entry.
-- A follower is sent at most `inflight_messages_max` unanswered appends, and none while `inflight_bytes_max` are in flight.
+- A follower is sent at most `inflight_messages_max` unanswered appends, and none while `inflight_bytes_max` are
+  in flight.
 - At most `uncommitted_bytes_max` wait for a quorum, unless that is a single entry.
 - At most `reads_waiting_max` read index requests of followers wait for an answer.
 
-The judge counts messages, answers and writes. An append that does not follow the one before it begins a new window: the leader
-considers the others lost. So does an answer with another nonce, because the follower lost data or was refilled. A node that
-joins begins with an empty window, also under the name of a former member.
+The judge counts messages, answers and writes. An append that does not follow the one before it begins a new window: the
+leader considers the others lost. An answer with another nonce also begins a new window, because the follower lost data
+or was refilled. A node that joins begins with an empty window, also under the name of a former member.
 
-Limits: an append without entries asks for the follower's position, and does not count. A leader's own reads send no requests, so
-`waiting_calls` judges them.
+Limits: an append without entries asks for the follower's position, and does not count. A leader's own reads send no
+requests, so `waiting_calls` judges them.
 """
 
 from collections import deque
@@ -54,7 +55,8 @@ class Replication:
     term: Term
     windows: dict[NodeId, deque[SentAppend]] = attrs.field(factory=dict)  # by follower
     nonces: dict[NodeId, int] = attrs.field(factory=dict)  # of followers that are refilling
-    reads: list[tuple[NodeId, int]] = attrs.field(factory=list)  # who requests a read index, and with which number
+    # The follower and id of each waiting read index request.
+    reads: list[tuple[NodeId, int]] = attrs.field(factory=list)
     configuration: LoggedConfiguration = NO_CONFIGURATION
 
     def take(self, message: PeerMessage) -> None:
@@ -101,7 +103,7 @@ class FlowControl:
             raise node.violation("B1", wrong)
 
     def _check_sent(self, replication: Replication, messages: Sequence[PeerMessage]) -> str | None:
-        """What is wrong with the messages of a leader, if anything."""
+        """Describe the first limit that a leader's messages exceed, or return None."""
         for message in messages:
             if type(message) is AppendRequest and message.entries:
                 wrong = self._check_append(replication, message)
@@ -109,7 +111,7 @@ class FlowControl:
                     return wrong
             elif type(message) is ReadIndexResponse:
                 answered = (message.to, message.read_id)
-                if answered in replication.reads:  # not if it came in an older term
+                if answered in replication.reads:  # it is missing if it came in an older term
                     replication.reads.remove(answered)
         if len(replication.reads) > self._limits.reads_waiting_max:
             return f"lets {len(replication.reads)} reads of others wait, at most {self._limits.reads_waiting_max}"
@@ -133,7 +135,10 @@ class FlowControl:
         return None
 
     def _check_proposals(self, node: NodeRecord, persists: Sequence[Persist]) -> str | None:
-        """The no-op of a term is not a proposal: a leader needs it, whatever earlier leaders left uncommitted."""
+        """Check the limit on uncommitted bytes after new proposals.
+
+        The no-op that opens a term is exempt: a leader needs it, however much earlier leaders left uncommitted.
+        """
         proposed = [
             entry
             for persist in persists

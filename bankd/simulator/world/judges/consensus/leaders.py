@@ -1,9 +1,10 @@
 """V1 during faults: a leader that cannot lead steps down, so that another node can be elected.
 
-A leader cannot lead if it has not heard from a majority, itself included, for an election timeout, or if its disk has not
-completed a write for as long. The judge counts the leader's own ticks, because a suspended process cannot notice. It allows
-twice the time, since the last message may have been in transit. Any message in the leader's term counts as contact, except
-those about clocks. That is more than the product accepts, so the judge never blames it wrongly.
+A leader cannot lead if it has not heard from a majority, itself included, for an election timeout, or if its disk has
+not completed a write for as long. The judge counts the leader's own ticks, because a suspended process cannot notice
+that time passes. It allows twice the time, since the last message may have been in transit. Any message in the leader's
+term counts as contact, except those about clocks. That is more than the product accepts,
+so the judge never blames it wrongly.
 """
 
 from collections import deque
@@ -30,7 +31,7 @@ class Leadership:
 
     term: Term
     heard: dict[NodeId, int]  # when each other node was last heard
-    writes: deque[tuple[int, int]]  # number and beginning of each write in progress
+    writes: deque[tuple[int, int]]  # the number and the first tick of each write in progress
     ticks: int = 0
 
 

@@ -1,19 +1,20 @@
 """B1: snapshots keep the log bounded, in memory and on disk.
 
-- A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry; the rows of history files make milestones, too. It begins elsewhere only if
-  the newest one is damaged. Milestones are the same for all nodes, so all nodes have the same snapshots, and another leader can
-  continue to send one.
-- A node makes one snapshot at a time. The next one waits until the transfers in the last one's history files have left the memory. If it reaches several milestones meanwhile, the newest one follows, and the others are
-  left out.
+- A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry. The rows of
+  history files create milestones too. A snapshot begins elsewhere only if the newest one is damaged. Milestones are the
+  same for all nodes, so all nodes have the same snapshots, and another leader can continue to send one.
+- A node makes one snapshot at a time. The next one waits until the transfers in the last one's history files have left
+  the memory. If the node passes several milestones meanwhile, it takes a snapshot only for the newest.
 - A snapshot becomes durable or fails within a bounded time, if the process runs and its disk is healthy.
-- In the turn in which a snapshot became durable, the log in memory is shortened to what two snapshots do not cover. Two things may
-  delay this: an older snapshot on its way to a follower that answers, and entries that are not durable here yet. A suspended leader
-  cannot hear its followers, so that time does not count as their silence.
-- A start finds no file of the log that was to be deleted before, except the last two.
+- In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. Two
+  things may delay this: an older snapshot on its way to a follower that answers, and entries that are not durable here
+  yet. A suspended leader cannot hear its followers, so that time does not count as their silence.
+- A start finds none of the log files that were due for deletion, except the last two.
 
-So the log in memory has at most twice the interval, and what is applied while a snapshot is written.
+So the log in memory holds at most two snapshot intervals, plus what is applied while a snapshot is written.
 
-Limits: no operator asks for snapshots here. Deletions are not synced one by one, so files are not counted after a power loss.
+Limits: no operator asks for snapshots here. Deletions are not synced one by one, so files are not counted after a
+power loss.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,10 +35,10 @@ from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.plans.plan import Crash, Fault, Freeze, HungDisk, OlderCopy, Plan, SlowDisk, Wipe
 from bankd.types import LogIndex, NodeId, Term
 
-TAKING_NS_MIN: Final = 2_000_000_000  # for the steps of a snapshot, and for deleting files of the log
-TAKING_ELECTION_TIMEOUTS: Final = 10  # a slow sync takes half of one at most, and a snapshot needs a few
-HISTORY_FILE_OPERATIONS: Final = 12  # of each kind, that make a history file and its ids durable; some syncs are slow
-HISTORY_FILE_STEPS_NS: Final = 10_000_000  # to encode them
+TAKING_NS_MIN: Final = 2_000_000_000  # allowed for the steps of a snapshot, and for deleting log files
+TAKING_ELECTION_TIMEOUTS: Final = 10  # a slow sync takes at most half a timeout, and a snapshot needs a few syncs
+HISTORY_FILE_OPERATIONS: Final = 12  # writes, and as many syncs, to make a history file and its ids durable
+HISTORY_FILE_STEPS_NS: Final = 10_000_000  # allowed for encoding a history file and its ids
 HEARD_ELECTION_TIMEOUTS: Final = 2
 FILES_LEFT_MAX: Final = 2
 NEVER: Final = 2**64  # no log has this index
@@ -47,18 +48,17 @@ NEVER: Final = 2**64  # no log has this index
 class ProcessSnapshots:
     """The snapshots of one process."""
 
-    milestones: int  # up to the last snapshot that it began or received
+    milestones: int  # the number of milestones up to the last snapshot that it began or received
     in_progress: LogIndex | None = None
     begun_ns: int = 0
     taking_ns_max: int = 0
     deleted_index: LogIndex = LogIndex(0)  # the log was to be deleted up to here
     leads: Term = Term(0)
-    sending: dict[NodeId, LogIndex] = attrs.field(
-        factory=dict
-    )  # which snapshot, by follower, as the leader of this term
-    heard_ns: dict[NodeId, int] = attrs.field(factory=dict)  # in this term, in the time that the process has run
+    # The index of the snapshot that it is sending to each follower, as the leader of this term.
+    sending: dict[NodeId, LogIndex] = attrs.field(factory=dict)
+    heard_ns: dict[NodeId, int] = attrs.field(factory=dict)  # when each follower was last heard, by `ran_ns`
     turned_ns: int = 0
-    ran_ns: int = 0  # without the times in which it was suspended
+    ran_ns: int = 0  # how long it has run, without the time in which it was suspended
 
 
 class LogCompaction:
@@ -73,7 +73,7 @@ class LogCompaction:
         self._history_file_ns = HISTORY_FILE_STEPS_NS + operations_ns
         self._history_file_rows = plan.limits.history_file_rows
         self._snapshot_rows = plan.limits.snapshot_rows
-        self._file_milestones = [0]  # by index: how many up to there
+        self._file_milestones = [0]  # by index: the number of history milestones up to there
         self._heard_ns_max = HEARD_ELECTION_TIMEOUTS * product.election_timeout_ns
         self._heartbeat_ns = product.heartbeat_ns
         self._processes: dict[NodeId, ProcessSnapshots] = {}
@@ -95,7 +95,7 @@ class LogCompaction:
         self._processes[node.name] = ProcessSnapshots(self._milestones(node, node.applied_index))
 
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
-        """The records of the node are those after the turn."""
+        """Judge a turn. The node's record already shows the state after it."""
         process = self._processes[node.name]
         # A leader that runs takes a turn with every heartbeat.
         process.ran_ns += min(self._cluster.now_ns - process.turned_ns, self._heartbeat_ns)
@@ -120,7 +120,10 @@ class LogCompaction:
             raise node.violation("B1", wrong)
 
     def _milestones(self, node: NodeRecord, index: LogIndex) -> int:
-        """The number of milestones up to there. Each entry is a part of the way to the next one, and so are its bytes."""
+        """Return the number of milestones up to `index`.
+
+        Both an entry and its bytes count as progress towards the next milestone, each as a share of its own interval.
+        """
         entries, size_bytes = index, self._bank.commands_bytes[index]
         way = entries * self._bytes_max + size_bytes * self._entries_max
         while len(self._file_milestones) <= index:
@@ -129,7 +132,10 @@ class LogCompaction:
         return way // (self._entries_max * self._bytes_max) + of_files
 
     def _passes_step(self, index: int) -> bool:
-        """Whether an entry brings the entries, transfers or requests of a cluster with history files to a multiple of their step."""
+        """Whether this entry is a milestone for history files.
+
+        It is one if it takes the count of entries, transfers or requests to the next multiple of that count's step.
+        """
         rows, times = self._snapshot_rows, self._bank.counts[index][2] // self._snapshot_rows + 1
         before, after = (self._counts(LogIndex(at)) for at in (index - 1, index))
         steps = max(1, rows // ENTRY_ROWS) * times, rows * times, rows * times
@@ -170,7 +176,7 @@ class LogCompaction:
         return wrong
 
     def _delayed(self, process: ProcessSnapshots) -> Iterator[LogIndex]:
-        """The snapshots on their way to followers that answer."""
+        """Yield the indexes of the snapshots that are being sent to responsive followers. They delay compaction."""
         for follower, index in process.sending.items():
             if process.ran_ns - process.heard_ns.get(follower, process.ran_ns) <= self._heard_ns_max:
                 yield index

@@ -1,11 +1,12 @@
-"""S4: logs with the same term at an index are equal up to there, a leader only appends, and no committed entry is replaced.
+"""S4: logs match, a leader only appends, and no committed entry is replaced.
 
-The judge knows every entry that a node ever wrote by its index and term, with the term before it. A node that writes the same
-index and term must write the same bytes after the same term. By induction the logs are then equal up to there (paper 5.3, log
-matching), so no log must be compared as a whole. A log that begins after a snapshot begins in the chain of committed entries.
+Two logs match if the same term at an index implies equal entries up to there. The judge remembers every entry that a
+node ever wrote by its index and term, with the term before it. A node that writes the same index and term must write
+the same bytes after the same term. By induction the logs are then equal up to there (paper 5.3, log matching), so whole
+logs never need to be compared. A log that begins after a snapshot must begin in the chain of committed entries.
 
-A node may replace a committed entry if it was not yet in the term of the leader that committed it: it did not count for the
-commit, and may still follow an older leader for a moment.
+A node may replace a committed entry if it had not yet reached the term of the leader that committed it. Such a node did
+not count towards the commit, and may still follow an older leader for a moment.
 
 R1: the first entry of a term is a no-op. Otherwise a leader does not know what is committed (paper 8).
 """
@@ -25,7 +26,7 @@ class Logs:
         self._entries: dict[tuple[LogIndex, Term], tuple[Entry, Term]] = {}  # with the term of the entry before
 
     def written(self, node: NodeRecord, persist: Persist, before: Term) -> None:
-        """A node writes entries to its log. `before`: the term in which it was."""
+        """A node writes entries to its log. `before` is its term before this write."""
         if persist.base is not None:
             self._check_base(node, persist.base)
             node.log.begin_after(persist.base.index)

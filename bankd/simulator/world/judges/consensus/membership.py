@@ -5,9 +5,10 @@
     C_old,new -> C_new         when C_old,new is committed
     C_old,new -> C_old         when the change is given up, before C_old,new is committed anywhere
 
-The judge checks this where a leader appends a configuration. Every log that has it has the same one before it (`logs`).
+The judge checks this where a leader appends a configuration. That is enough, because it follows the same configuration
+in every log (`logs`).
 
-V1: after the repair a node that votes in no possible configuration does not campaign again and again.
+V1: after the repair a node that is not a voter in any possible configuration stops campaigning.
 """
 
 from typing import Final
@@ -18,7 +19,7 @@ from bankd.simulator.world.judges.log_records import LoggedConfiguration
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
 from bankd.types import LogIndex, NodeId
 
-CAMPAIGNS_MAX: Final = 2  # of a node that is not a voter: votes for them may have been in transit
+CAMPAIGNS_MAX: Final = 2  # allowed to a node that is not a voter, because pre-votes may have been in transit
 
 
 class MembershipChanges:
@@ -31,7 +32,7 @@ class MembershipChanges:
         self._is_repaired = True
 
     def appended(self, node: NodeRecord, committed: LogIndex) -> None:
-        """A leader wrote configurations in this turn. `committed`: the length of the chain when the turn began."""
+        """A leader wrote configurations in this turn. `committed` is the length of the chain when the turn began."""
         before, *others = node.log.configurations_since(node.configuration_index)
         for after in others:
             # A deposed leader that does not know it yet may have other entries than the chain.
@@ -47,7 +48,9 @@ class MembershipChanges:
         node.configuration_index = before.index
 
     def _forget_losses(self, old: Configuration, new: Configuration) -> None:
-        """A node that is added with another data directory than its name had before is a new node, which lost nothing."""
+        """Treat a node that is added under a known name, but with a new data directory,
+        as one that has lost nothing.
+        """
         for name in new.members - old.members:
             if (name, self._cluster.nodes[name].directory_id) in new.directory_ids:
                 self._cluster.nodes[name].lost = ()
@@ -65,7 +68,11 @@ class MembershipChanges:
 def _wrong_change(
     before: LoggedConfiguration, after: LoggedConfiguration, commit_index: LogIndex, *, is_committed: bool
 ) -> str | None:
-    """`commit_index`: the leader's own, after the turn. `is_committed`: `before` was, on any node, when the turn began."""
+    """Say why `after` may not follow `before`, or return None if it may.
+
+    `commit_index` is the leader's own after the turn. `is_committed` tells whether any node had committed `before` when
+    the turn began.
+    """
     old, new = before.members, after.members
     if new.voters_outgoing:
         if old.voters_outgoing or new.voters_outgoing != old.voters:

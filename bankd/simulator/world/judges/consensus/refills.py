@@ -1,16 +1,17 @@
-"""S1, S2: a node that lost data counts for nothing until a leader has refilled it. Then it has all that it ever had.
+"""S1, S2: a node that lost data does not count until a leader has refilled it with all that it ever had.
 
-Entries that such a node acknowledged may be committed because of it, now or later. So it counts again only when it has all of
-them that are committed by then. `commits` checks that its later acknowledgements do not count, and `disks` that the entries
-are there after a start.
+Entries that such a node acknowledged may be committed because of it, now or later. So it counts again only when it has
+all of them that are committed by then. `commits` checks that its later acknowledgements do not count, and `disks` that
+the entries are there after a start.
 
-A node whose directory was replaced may not know that it lost data. Then the others must notice, and refuse its connections.
+A node whose directory was replaced may not know that it lost data. Then the others must notice,
+and refuse its connections.
 
-D1: a node begins a refill only for damage, and ends none by itself. It may refuse to start only if
+D1: a node begins a refill only after damage, and never ends one without a leader. It may refuse to start only if
 
 - its identity may be wrong;
-- its term and vote may be wrong. They are in the log and in a copy next to it. So the copy must be damaged, and either the log
-  as well, or a whole log was just being set aside;
+- its term and vote may be wrong. They are in the log and in a copy next to it. So the copy must be damaged, and either
+  the log as well, or an intact log was just being set aside;
 - the cluster has one or two voters: then no leader can refill it;
 - it runs the old program, and the new one made its snapshots.
 
@@ -35,14 +36,14 @@ from bankd.simulator.world.plans.plan import OlderCopy, Rot, Wipe
 from bankd.storage.files.file_names import META, PEERS, STATE
 from bankd.types import NodeId
 
-HARMLESS: Final = frozenset({STATE, PEERS})  # files that a node can do without if its log is whole
+HARMLESS: Final = frozenset({STATE, PEERS})  # files that a node can do without if its log is intact
 
 
 class Refills:
     def __init__(self, cluster: ClusterRecord) -> None:
         self._cluster = cluster
         self._flipped: dict[NodeId, set[str]] = {node: set() for node in cluster.nodes}  # names of files
-        self._setting_aside: set[NodeId] = set()  # ended in order to set their logs aside, and have not started since
+        self._setting_aside: set[NodeId] = set()  # stopped to set their logs aside, and have not started since
 
     # Starts
 
@@ -50,7 +51,9 @@ class Refills:
         self._flipped[node].add(flip.path.name)
 
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent, *, is_whole: bool) -> None:
-        """`before`: what the disk had before this start; `is_whole`: it still has all of it."""
+        """Judge a start. `before` is what the disk had before it, and `is_whole` tells whether all of that is
+        still there.
+        """
         cluster = self._cluster
         begins_refill = found.refilling and not (node.refilling and is_whole)
         if begins_refill and not cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
@@ -122,8 +125,10 @@ class Refills:
     # The end
 
     def finish(self) -> None:
-        """V1: a quorum of nodes runs that lost nothing, so the others must be refilled by now. A node that may be an older copy
-        needs all voters for that."""
+        """V1: check that all nodes are refilled at the end, given that a quorum of healthy nodes is running.
+
+        A node that may be an older copy can be refilled only if all voters are running.
+        """
         members = self._cluster.members
         running = [node for node in self._cluster.running if node.name in members.members]
         all_run = members.voters <= {node.name for node in running}

@@ -1,11 +1,11 @@
 """The judges' own bank: the outcome of each committed command, and every balance at each index.
 
-It is written to be checked by eye, one command after the other: without columns, account numbers and digests. It shares types with the
-ledger, and the encoding of commands with the wire format, but no rules. It applies the chain of committed entries (`commits`).
-It keeps old balances, because nodes that lag answer from them.
+It is written to be checked by eye: it handles one command at a time, and has no columns, account numbers or digests. It
+shares types with the ledger, and the encoding of commands with the wire format, but no rules. It applies the chain of
+committed entries (`commits`). It keeps old balances, because nodes that lag answer from them.
 
-K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has no memo, and no reference
-and no reversal, whatever its client sent.
+K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has no
+memo, reference or reversal, whatever its client sent.
 
 Limits: `answer` knows balances and transfers. Other queries are not judged.
 """
@@ -82,10 +82,9 @@ class Bank:
         self.transfers: dict[TxId, TransferRecord] = {}
         self._reversals: dict[TxId, list[TxId]] = {}  # by the transfer that they reversed
         self.commands_bytes = [0]  # by index: in all entries up to there
-        self.counts = [(0, 0, 0)]  # by index: recorded transfers and requests, and accounts
-        self._configurations: list[
-            tuple[LogIndex, bytes, bytes]
-        ] = []  # as it was written, and with the cluster version
+        self.counts = [(0, 0, 0)]  # by index: the numbers of transfers, requests and accounts
+        # Each configuration: its index, its body as it was written, and its body with the cluster version added.
+        self._configurations: list[tuple[LogIndex, bytes, bytes]] = []
         self._requests: dict[TxId, tuple[AccountId, int, AccountCreated]] = {}
         self._good_ids: set[str] = set()
         self._touched_now: list[AccountId] = []
@@ -113,15 +112,16 @@ class Bank:
     # Reads
 
     def balance(self, account: AccountId, index: LogIndex) -> int | None:
-        """The balance after `index`; None: there was no such account."""
+        """Return the balance after `index`, or None if the account did not exist then."""
         balances = self.accounts.get(account)
         place = bisect_right(balances.indexes, index) if balances else 0
         return balances.amounts[place - 1] if balances and place else None
 
     def configurations(self, index: LogIndex) -> tuple[bytes, bytes]:
-        """The newest configuration up to `index`, as the body of its entry, and with the cluster version.
+        """Return the newest configuration up to `index` in two forms: as it was written, and with the cluster version.
 
-        They differ if a leader that ran the old program wrote the entry after the version was raised. New programs add the version.
+        They differ if a leader with the old program wrote the entry after the version was raised.
+        New programs add the version.
         """
         place = bisect_right(self._configurations, index, key=lambda known: known[0])
         return self._configurations[place - 1][1:] if place else (b"", b"")
@@ -134,7 +134,7 @@ class Bank:
         return encode_configuration(attrs.evolve(configuration, version=before), addresses)
 
     def answer(self, query: Query, index: LogIndex) -> Answer | None:
-        """The answer to a query after `index`. None: queries of this kind are not judged."""
+        """Return the answer to a query after `index`, or None if queries of this kind are not judged."""
         match query:
             case GetBalance(account):
                 balance = self.balance(account, index)
@@ -148,7 +148,7 @@ class Bank:
     # Rules
 
     def _repeated(self, row: Row) -> tuple[int, RowDetail | None]:
-        """The outcome of a transfer with an id that is malformed, or that was used before."""
+        """Return the outcome of a transfer that is malformed, or whose id was used before."""
         if not self._is_good_row(row):
             return ROW_MALFORMED, None
         tx_id, source, target, amount, memo, reference, reverses = row
@@ -226,7 +226,7 @@ class Bank:
         return first.amount - returned if len(reversals) < REVERSALS_MAX else 0
 
     def recorded(self, tx_id: TxId, index: LogIndex) -> TransferRecord | None:
-        """A transfer as a node shows it that has applied `index`."""
+        """Return a transfer as a node that has applied `index` must show it."""
         first = self.transfers.get(tx_id)
         if first is None or first.index > index:
             return None

@@ -1,4 +1,4 @@
-"""K21: the changes that a watch gets are all openings and transfers once, in the order of the log, and lead on from any page."""
+"""K21: a watch gets every opening and every transfer once, in the order of the log, and can resume from any page."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -14,7 +14,7 @@ PAGE_CHANGES: Final = 50
 
 
 def check_changes(node: NodeRecord, ledger: Ledger, history: HistoryFiles, transfers: Sequence[TransferRecord]) -> None:
-    """`transfers`: all that the log has recorded up to there."""
+    """Page through a ledger's changes, and compare them with `transfers`: all that the log has recorded so far."""
     changes = list(_changes(ledger, history))
     opened = [change.record for change in changes if isinstance(change.record, AccountRecord)]
     decided = [change.record for change in changes if isinstance(change.record, TransferRecord)]

@@ -1,7 +1,8 @@
 """D1, S3: history files have the same bytes on every node, and are durable when a node lists them.
 
-The judges keep one copy of each file. With it they read the transfers that a ledger no longer has in memory, without an operation on a node's
-disk, and without its id index: `in_doubt` must name each id that they have. What comes back is compared like everything else in a ledger (`states`, `statements`).
+The judges keep one copy of each file. From it they read the transfers that a ledger no longer has in memory, without
+touching a node's disk. They do not read the node's id index either, but `in_doubt` must still report every id that the
+files have. The results are compared like everything else in a ledger (`states`, `statements`).
 """
 
 import hashlib
@@ -41,7 +42,7 @@ class HistoryFiles:
         self._files: dict[tuple[RowKind, int], HistoryFile] = {}  # that any node has listed, by kind and number
         self._disk = SimDisk(Stream(0, "copies of history files"))
         self._disk.mkdir(_DIRECTORY)
-        self._kept: list[HistoryFile] = []  # of the files of transfers, from the first one on
+        self._kept: list[HistoryFile] = []  # the files of transfers that were copied, from the first one on
         self._store = HistoryStore(self._disk, _DIRECTORY)
         self._rows: dict[str, dict[int, FiledTransfer]] = {}  # by id: the transfer, and those that reverse it
         self._pages: dict[PageWanted, PageRead] = {}
@@ -74,11 +75,14 @@ class HistoryFiles:
                     self._rows.setdefault(tx_id, {})[row] = transfer
 
     def can_read(self, ledger: Ledger) -> bool:
-        """Whether there is a copy of all files of this ledger. A bit may have flipped in each that the judges could have copied."""
+        """Whether the judges have a copy of every file of this ledger.
+
+        A copy is missing if every node's file had a flipped bit when the judges could have copied it.
+        """
         return ledger.filed is None or len(of_kind(ledger.filed.files, RowKind.TRANSFERS)) <= len(self._kept)
 
     def read(self, ledger: Ledger, query: Query) -> Answer:
-        """Answer a query as the node would, if `can_read`."""
+        """Answer a query as the node would. This requires `can_read`."""
         while isinstance(answer := ledger.read(query), RowsWanted):
             listed = [item for tx_id in answer.ids for item in self._rows.get(tx_id, {}).items()]
             ledger.supply(RowsRead(answer, {row: one for row, one in listed if row < answer.filed.rows}, {}, {}))

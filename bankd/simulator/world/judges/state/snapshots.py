@@ -1,15 +1,17 @@
 """S3, D1: a snapshot has the state of its index, stays once it is durable, and is the only reason to shorten a log.
 
-A snapshot that a node makes must have the term, the configuration, the cluster version and the digest of its index. Its file must have
-the format of that version. Old programs know only the first version, and leave it out of configurations. A state that a node restores,
-at a start or from the leader, must have everything that the judges' bank has there. A snapshot counts as durable when the node
-says so. A crash may come before that, so a start may find a snapshot that was being made.
+A snapshot that a node makes must have the term, the configuration, the cluster version and the digest of its index. Its
+file must have the format of that version. Old programs know only the first version, and leave it out of configurations.
+A state that a node restores, at a start or from the leader, must have everything that the judges' bank has there. A
+snapshot counts as durable when the node says so. A crash may come before that, so a start may find a snapshot that was
+being made.
 
-A node may make a snapshot and receive another one at the same time. So it may say that one covers the log before it says that
-this one is durable.
+A node may make a snapshot and receive another one at the same time. So it may report that a snapshot covers the log
+before it reports that the same snapshot is durable.
 
-The two newest snapshots must be found again at every start, unless newer ones replaced them, or the plan flipped bits. The log in
-memory begins no later than two snapshots cover it, or after the snapshot that was installed. `disks` checks the log on disk.
+The two newest snapshots must be found again at every start, unless newer ones replaced them, or the plan flipped bits.
+The log in memory may drop only entries that two snapshots cover, or that an installed snapshot replaces.
+`disks` checks the log on disk.
 """
 
 from collections.abc import Sequence
@@ -39,7 +41,7 @@ class Snapshots:
         self._states = states
         self._making: dict[NodeId, set[Place]] = {node: set() for node in cluster.nodes}  # by this process
         self._made: dict[NodeId, set[Place]] = {node: set() for node in cluster.nodes}  # that were ever durable
-        self._versions: dict[Place, set[int]] = {}  # of the snapshots that nodes made there
+        self._versions: dict[Place, set[int]] = {}  # the cluster versions of the snapshots made there
 
     # Starts
 
@@ -56,7 +58,7 @@ class Snapshots:
         self._made[node.name].update(map(_place, found.snapshots))
 
     def state_restored(self, node: NodeRecord, replica: Replica, found: StartupState) -> None:
-        """A process has its first state."""
+        """Check the state that a process starts with."""
         restored = found.restored
         node.read_history_file, node.history_files = found.read_history_file, set()
         self._list_files(node, replica.ledger)
@@ -102,7 +104,7 @@ class Snapshots:
             raise node.violation("D1", _dropped(event.covered_index, node.covered_index))
 
     def _accept_unreported(self, node: NodeRecord, covered_index: LogIndex) -> None:
-        """Of two snapshots in progress, one may be durable that the node has not reported yet."""
+        """Allow for a snapshot that is already durable but not yet reported, which happens when two are in progress."""
         for index, term in sorted(self._making[node.name] - self._made[node.name]):
             if index == covered_index > node.covered_index:
                 node.add_snapshots([SnapshotRef(index, term, 0, b"")])
@@ -110,7 +112,7 @@ class Snapshots:
                 node.covered_index = max(node.covered_index, covered_index)
 
     def received(self, node: NodeRecord, replica: Replica, events: Sequence[Event]) -> None:
-        """Check states from the leader. The bank knows by now all that is committed."""
+        """Check the states that the leader sent. By now the judges' bank has applied all committed entries."""
         for event in events:
             if isinstance(event, SnapshotReceived):
                 index, ledger = event.snapshot.index, event.ledger
@@ -136,7 +138,7 @@ class Snapshots:
             self._make(node.name, _place(received.snapshot))
 
     def _make(self, node: NodeId, place: Place) -> None:
-        """The node may have had this snapshot before, until it was damaged."""
+        """Record that a node is making a snapshot. It may have had the same one before, until that was damaged."""
         if place not in self._making[node]:
             self._making[node].add(place)
             self._made[node].discard(place)
@@ -165,7 +167,7 @@ class Snapshots:
             raise node.violation("D1", f"begins a new log after {_name(base)}, which is not durable here")
 
     def compacted(self, node: NodeRecord, base_index: LogIndex) -> None:
-        """The log in memory may have become shorter. It keeps the entry at its base."""
+        """Check that the log in memory has dropped only covered entries. It keeps the entry at its base."""
         if base_index > max(node.covered_index, node.log.base_index + 1):
             raise node.violation("D1", _dropped(base_index, node.covered_index))
 

@@ -16,7 +16,9 @@ PAGE_TRANSFERS: Final = 7  # so that most statements have several pages
 def check_statements(
     node: NodeRecord, ledger: Ledger, history: HistoryFiles, transfers: Sequence[TransferRecord]
 ) -> None:
-    """`transfers`: all that the log has recorded up to there."""
+    """Compare every account's statement with its balance, and with `transfers`: all that the log has recorded
+    so far.
+    """
     accounts = ledger.read(ListAccounts(limit=1000))
     assert isinstance(accounts, AccountsPage), f"accounts were asked for, not {accounts}"
     for account in accounts.records:
@@ -47,6 +49,9 @@ def _statement(ledger: Ledger, history: HistoryFiles, account: AccountId) -> Ite
 
 
 def _is_listed(transfer: TransferRecord, account: AccountRecord) -> bool:
-    """Whether a transfer belongs to the statement for certain. One in the entry that opened the account may have come before that."""
+    """Whether a transfer certainly belongs in the statement.
+
+    A transfer in the same entry that opened the account may have come before the opening.
+    """
     is_party = account.account in (transfer.source, transfer.target)
     return is_party and transfer.index > account.created_index

@@ -1,8 +1,9 @@
 """S3, M1, M2: all nodes have the same state at the same index, and it is the state of the judges' own bank.
 
-The judge compares digests after every entry that a node applies. A digest covers what an entry did. So only the first node that
-applies an entry is compared with the bank: the balances that the entry concerns, and the sum of all. At the end, and whenever a
-state comes from a snapshot, the judge compares everything: balances, openings, transfers, and their numbers.
+The judge compares digests after every entry that a node applies. A digest covers the effects of an entry, so only the
+first node that applies an entry is compared with the bank. That comparison covers the balances that the entry touches,
+and the sum of all balances. At the end, and whenever a state comes from a snapshot, the judge compares everything:
+balances, openings, transfers, and their counts.
 """
 
 from itertools import takewhile
@@ -22,7 +23,7 @@ class States:
     def __init__(self, bank: Bank, history: HistoryFiles) -> None:
         self._bank = bank
         self._history = history
-        self.digests: list[bytes | None] = [None]  # by index, of the first node that was there
+        self.digests: list[bytes | None] = [None]  # by index: the digest of the first node that applied it
 
     def advanced(self, node: NodeRecord, replica: Replica, applied: LogIndex) -> None:
         """A node's applied index changed."""
