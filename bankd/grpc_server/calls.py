@@ -134,6 +134,7 @@ class Call(Stream):
         "_responding",
         "_service",
         "_stranger",
+        "connection",
         "fields",
         "host",
         "is_readable",
@@ -147,7 +148,8 @@ class Call(Stream):
         self, service: Service, host: Host, is_readable: bool, connection: Http2Connection, number: int
     ) -> None:
         """`is_readable`: on its way from that machine, anyone could read it."""
-        Stream.__init__(self, connection, number)
+        Stream.__init__(self, number, connection.age_s)
+        self.connection = connection
         self.host = host
         self.fields = _NO_FIELDS
         self.timeout_s: float | None = None

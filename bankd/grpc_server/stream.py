@@ -1,11 +1,8 @@
 """One stream of HTTP/2: what its connection knows about it, and what the connection tells the call on it."""
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from bankd.grpc_server.header_fields import Fields
-
-if TYPE_CHECKING:
-    from bankd.grpc_server.connection import Http2Connection
 
 STREAM_WINDOW_BYTES: Final = 4 * 2**20
 REQUEST_S_MAX: Final = 60  # for a request to arrive whole
@@ -18,7 +15,6 @@ class Stream:
         "began_s",
         "client_ended",
         "closed",
-        "connection",
         "credit",
         "missing_bytes",
         "number",
@@ -27,10 +23,9 @@ class Stream:
         "unsent",
     )
 
-    def __init__(self, connection: "Http2Connection", number: int) -> None:
-        self.connection = connection
+    def __init__(self, number: int, began_s: int) -> None:
         self.number = number
-        self.began_s = connection.age_s
+        self.began_s = began_s  # the age of the connection at that time
         self.client_ended = False  # it sends no more
         self.closed = False  # nothing can be sent any more
         self.credit = 0  # how much larger the window for answers is than a new stream's
