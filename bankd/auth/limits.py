@@ -1,7 +1,7 @@
 """Limit how many calls one caller has waiting, and how many it makes in a second, so that it cannot keep others out.
 
 A caller is the name in a token or a client certificate, or else the address that the connection comes from. For calls
-that another node forwards it is that node, which has checked them itself.
+that another node forwards, the caller is that node, which has already checked them.
 """
 
 from math import inf
@@ -12,10 +12,10 @@ import attrs
 from bankd.core.replica import refusals
 from bankd.errors import Code, Refusal
 
-# A caller may have this many times the places that are left. One caller alone gets 8 of 9, two get 8 of 17 each, and
-# there is always room for another one.
+# A caller may hold this many times as many places as are still free. One caller alone gets 8 of 9 places, two get 8 of
+# 17 each, and there is always room for another caller.
 TIMES_LEFT: Final = 8
-BURST_S: Final = 1.0  # a caller that was quiet may make the calls of that time at once
+BURST_S: Final = 1.0  # a caller that was quiet may make this many seconds' worth of calls at once
 
 TOO_MANY_OF_ONE: Final = attrs.evolve(
     refusals.overloaded(), message="too many calls of this caller are waiting here; nothing was written"
@@ -36,12 +36,12 @@ class Places:
         return TOO_MANY_OF_ONE if self._left > 0 else refusals.overloaded()
 
     def take(self, caller: str) -> None:
-        """A call begins to wait."""
+        """Take a place for a call that begins to wait."""
         self._left -= 1
         self._taken[caller] = self._taken.get(caller, 0) + 1
 
     def give_back(self, caller: str) -> None:
-        """The call is answered."""
+        """Free the place of a call that is answered."""
         self._left += 1
         if self._taken[caller] > 1:
             self._taken[caller] -= 1
@@ -50,7 +50,7 @@ class Places:
 
 
 class Rates:
-    """How often each caller makes a call."""
+    """Limits how often each caller makes a call, with the generic cell rate algorithm (a leaky bucket)."""
 
     def __init__(self, calls_per_second_max: int) -> None:
         self._interval_s = 1 / calls_per_second_max
@@ -61,10 +61,10 @@ class Rates:
             retryable=True,
             retry_after_ms=refusals.BACKOFF_MS,
         )
-        self._due_s: dict[str, float] = {}  # by caller: when a call would come that was never too early
+        self._due_s: dict[str, float] = {}  # by caller: the earliest time of its next call
 
     def count(self, caller: str, now_s: float, calls: int = 1) -> int:
-        """Count as many of these calls as are allowed, and return how many that are. The others get `refusal`."""
+        """Count as many of these calls as are allowed, and return their number. The others must get `refusal`."""
         due_s, earliest_s = self._due_s.get(caller, -inf), now_s - BURST_S
         if due_s > now_s:
             return 0

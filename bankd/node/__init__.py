@@ -1,1 +1,1 @@
-"""The server on trio: the only async code of a node."""
+"""The server, which runs on trio. All async code of a node is in this package."""

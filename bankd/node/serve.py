@@ -1,7 +1,7 @@
-"""Run the process of a node: read its disk, listen, run its tasks (tasks.py), and close its log.
+"""Run the process of a node: read its disk, listen, run its tasks (tasks/run.py), and close its log.
 
-Graceful shutdown (SIGTERM, SIGINT): drain (tasks.py), make the log durable, exit 0.
-A second signal ends the process immediately. On SIGHUP it loads certificates and the levels of its log again.
+SIGTERM and SIGINT start a graceful shutdown: the node drains (tasks/run.py), makes its log durable, and exits with 0. A
+second signal ends the process immediately. SIGHUP reloads the certificates, the file of callers and the log levels.
 """
 
 import logging
@@ -57,10 +57,12 @@ ServeNode = Callable[[Config, Environment, trio.Event], Awaitable[None]]  # the 
 
 
 def run(config: Config, serve_node: ServeNode | None = None, *, reload_log: Callable[[], None] = lambda: None) -> int:
-    """Serve until a signal ends it; returns the exit code. `serve_node` runs instead of `serve`. SIGHUP calls `reload_log` in a thread.
+    """Serve until a signal ends the node, and return the exit code.
+
+    `serve_node` runs instead of `serve`. SIGHUP calls `reload_log` in a thread.
 
     Raises:
-      NodeError: what ended the node, for its one line.
+      NodeError: the reason why the node ended, which the command prints as one line.
     """
     configure_logging(config.log)
     if why := start_as_environment_says("bankd"):
@@ -105,7 +107,7 @@ async def _watch_signals(
 
 @attrs.frozen
 class _Process:
-    """What stays while a node restarts within its process."""
+    """The parts of the process that outlive a node which restarts within it."""
 
     config: Config
     environment: Environment
@@ -119,10 +121,11 @@ class _Process:
 
 @attrs.define
 class RestartState:
-    """What the node learned in this process, and needs when it restarts within it.
+    """What the node has learned in this process, and needs when it restarts within it.
 
-    `starts_seen`: for each peer that refused this node as an older copy, how many starts of it the peer had seen.
-    `wrong_states`: how often its state differed from that of the others. They may not have noticed, so it goes on counting that itself.
+    `starts_seen` has, for each peer that refused this node as an older copy, how many of its starts that peer had seen.
+    `wrong_states` counts how often the node's state differed from that of the others. They may not have noticed, so the
+    node keeps that count itself.
     """
 
     loss: MustRefill | None = None
@@ -146,8 +149,8 @@ async def serve(
     `on_started` is called once the node listens. A caller that serves further ports passes its own `health`, in which
     it finds the node, and adds those ports to the node's reports with `add_plaintext` and `more_metrics`.
 
-    A node that finds out that it lost data restarts in here and refills. A node that joins a cluster for the first time asks its
-    seeds first.
+    A node that finds out that it has lost data restarts within this call, and refills. A node that joins a cluster for
+    the first time asks its seeds first.
 
     Cancellation: ends immediately, as a crash would; what was acknowledged is durable.
 
@@ -167,7 +170,7 @@ async def serve(
 
 
 def _http_side(process: _Process, more_metrics: Callable[[], Iterable[Any]]) -> AbstractAsyncContextManager[None]:
-    """The pages of `listen.http`, which need libraries that a node without them does not load."""
+    """Serve the pages of `listen.http`. Their libraries are loaded only if that address is set."""
     address, environment = process.config.listen.http, process.environment
     if not address:
         return nullcontext()
@@ -190,14 +193,15 @@ async def _serve_and_restart(process: _Process) -> None:
             if restart.admission is None:
                 return
         except (BaseExceptionGroup, MustRefill) as failure:
-            why = only_error(failure, MustRefill, MustRestart)  # a loss counts first
+            why = only_error(failure, MustRefill, MustRestart)  # a loss of data takes precedence
             if why is None:
                 raise
-            restart.loss = why.with_traceback(None) if isinstance(why, MustRefill) else None  # that holds the old state
+            # The traceback holds the old state.
+            restart.loss = why.with_traceback(None) if isinstance(why, MustRefill) else None
             if restart.loss is None:
                 log.warning("restarts node=%s why=%r", process.config.node.id, str(why))
             else:
-                restart.wrong_states += not restart.loss.copied  # all other losses are those of a data directory
+                restart.wrong_states += not restart.loss.copied  # any other loss is an older copy, not a wrong state
                 log.error("begins_anew node=%s why=%r", process.config.node.id, str(why))
             del why
         collect_frozen_objects()  # two states may not fit into the memory
@@ -256,14 +260,14 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
         await worker_thread.close()
         node.snapshot_manager.close()
         node.receiver.poller.close()
-        # Only now: had the close failed, a write might still be in progress, and the directory stays locked
-        # until the process is gone.
+        # Unlock the directory last. If closing the log failed, a write may still be in progress, and the directory must
+        # stay locked until the process is gone.
         data_dir.close()
     log.info("node_stopped node=%s", identity.node_id)
 
 
 async def _open_disk(process: _Process, restart: RestartState) -> Opened | None:
-    """None when `shutdown` is set first."""
+    """Open and read the data directory. Return None if `shutdown` is set first."""
     environment = process.environment
     read = partial(
         open_disk,
@@ -280,7 +284,7 @@ async def _open_disk(process: _Process, restart: RestartState) -> Opened | None:
 
 
 def _log_opened(config: Config, opened: Opened) -> None:
-    """Say what was found on the disk, and what was wrong with it."""
+    """Log what was found on the disk, and what was wrong with it."""
     log.info("data_dir_%s path=%r", "created" if opened.data_dir.is_new else "opened", opened.data_dir.path_text)
     if (torn := opened.recovered.torn) is not None:
         log.warning("torn_tail_cut file=%s offset=%d why=%r", torn.file, torn.offset, torn.reason)
@@ -308,7 +312,7 @@ def _connection_limits(config: Config, open_files_max: int, peers: int) -> Conne
 
 
 def _refreshed_files(process: _Process) -> dict[str, Callable[[], None]]:
-    """What loads files again when they change, by what is in them."""
+    """Return the functions that reload changed files, by the name under which their failures are logged."""
     refresh: dict[str, Callable[[], None]] = {}
     if process.config.tls.certificate:
         refresh["certificate"] = process.encryption.refresh
@@ -318,7 +322,7 @@ def _refreshed_files(process: _Process) -> dict[str, Callable[[], None]]:
 
 
 async def _listen(environment: Environment, shutdown: trio.Event, address: str) -> Listeners | None:
-    """None when `shutdown` is set first: the address may be a name, and the DNS server slow."""
+    """Listen on `address`. Return None if `shutdown` is set first: a name may take long to resolve."""
     async with move_on_when(shutdown.wait):
         return await environment.listen(address)
     return None

@@ -18,15 +18,16 @@ from bankd.wire.snapshot_codec import PART_BYTES_MAX
 
 log = logging.getLogger("bankd.node.calls")
 
-ANSWER_BYTES: Final = 128  # of most answers, with their frame
-RECORD_BYTES_MAX: Final = 192  # of an account on a page: its id takes 128 at most
-TRANSFER_BYTES: Final = 256  # of most transfers in a history: texts may make them four times as long
-WRITE_SHRINKS: Final = 16  # a batch's answer takes a byte a row, and some more for the rows that were refused
+ANSWER_BYTES: Final = 128  # the size of most answers, with their frame
+RECORD_BYTES_MAX: Final = 192  # the size of an account on a page: its id takes 128 at most
+TRANSFER_BYTES: Final = 256  # the size of most transfers in a history; texts may make them four times as long
+# A batch is so many times larger than its answer, which takes a byte a row, and more for refused rows.
+WRITE_SHRINKS: Final = 16
 
 
 @frozen
 class PendingCall:
-    """Where the answer of one call goes, what was asked, and what is expected of the answer."""
+    """One call that waits: where its answer goes, what was asked, and the estimated size of the answer."""
 
     sender: FrameSender
     call_id: int
@@ -34,10 +35,10 @@ class PendingCall:
     request: Request
     answer_bytes: int
     note: Note | None = None  # gets the answer, for the log
-    rights: PresentRights | None = None  # of the caller, if it needs them for the answer, too
+    rights: PresentRights | None = None  # the caller's rights, if they must be checked again for the answer
 
     def check_rights(self) -> Refusal | None:
-        """Return why the caller may not have the answer now, or None. It may have been revoked while the call waited."""
+        """Return why the caller may not have the answer, or None. Its rights may have been revoked meanwhile."""
         return None if self.rights is None else check_call(self.rights(), self.method)
 
 
@@ -68,7 +69,7 @@ def answer_bytes(request: Request) -> int:
     query = request.query
     if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
         return ANSWER_BYTES
-    # A call that waits mostly gets a single change, much later. It must not keep the connection from taking other calls meanwhile.
+    # A watch mostly gets a single change, much later. It must not keep the connection from taking other calls.
     if request.wait_ms:
         return 1
     return ANSWER_BYTES + query.limit * (RECORD_BYTES_MAX if isinstance(query, ListAccounts) else TRANSFER_BYTES)

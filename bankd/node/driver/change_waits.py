@@ -1,12 +1,12 @@
 """Calls that wait for the next change (ListChanges with `wait_ms`).
 
-Such a call is read like any other. If its page is empty, the caller does not get it: the call waits here, and is read
-again when an entry has changed its account, or when its time is over. So transfers between other accounts cost a watch
-no read and no answer.
+Such a call is read like any other. If its page is empty, the caller does not get it. Instead the call waits here, and
+is read again when an entry has changed its account, or when its time is over. So transfers between other accounts cost
+a watch no read and no answer.
 
-Calls wait here and not in the replica. There every waiting call makes a follower apply each entry by itself, and a
-leader expect more writes. The node looks at them once in a tick, so a watch of a busy account gets one page for many
-changes.
+The calls wait here and not in the replica, where every waiting call makes a follower apply each entry by itself, and
+makes a leader expect more writes. The node checks them once per tick, so a watch of a busy account gets one page for
+many changes.
 """
 
 from collections.abc import Callable
@@ -22,12 +22,12 @@ from bankd.node.driver.calls import PendingCall
 from bankd.types import AtLeast, Linearizable, LogIndex, ReadMode, Stale
 
 NS_PER_MS: Final = 1_000_000
-CALLERS_CHECK_NS: Final = 1000 * NS_PER_MS  # between two looks for callers that have left or lost their rights
+CALLERS_CHECK_NS: Final = 1000 * NS_PER_MS  # between two checks for callers that have left or lost their rights
 
 
 @attrs.define(eq=False)
 class ChangeWait:
-    """One call until it is answered. It waits until `until_ns` at most, and fails at `deadline_ns`."""
+    """One waiting call. It waits until `until_ns` at most, and fails at `deadline_ns`."""
 
     call: PendingCall
     query: ListChanges
@@ -41,7 +41,7 @@ class ChangeWait:
 
 @attrs.define(eq=False)
 class ChangeWaits:
-    """Invariant: no entry before `_next_index` has a change that one of the waiting calls asks for."""
+    """The waiting calls. Invariant: no entry before `_next_index` has a change that one of them asks for."""
 
     _waits: list[ChangeWait] = attrs.field(factory=list)
     _next_index: LogIndex = LogIndex(0)
@@ -53,7 +53,7 @@ class ChangeWaits:
         return len(self._waits)
 
     def begin(self, wait: ChangeWait, ledger: Ledger, now_ns: int) -> ReadCall | None:
-        """Return the first read of a call. A call that has seen all that this node has applied needs none, and waits."""
+        """Return the first read of a call, or None if the caller has seen all that is applied, and so waits at once."""
         index = ledger.applied_index
         if wait.query.after == ChangePosition(LogIndex(index + 1), 0):
             page = ledger.read(wait.query)
@@ -62,7 +62,7 @@ class ChangeWaits:
         return wait.read()
 
     def hold(self, wait: ChangeWait, result: Result, now_ns: int) -> bool:
-        """Let a call wait if its read has found nothing, and it has time left. Return False if it gets this result."""
+        """Let a call wait if its read found nothing and it has time left. Return False if it must get this result."""
         if self._is_closed or not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
             return False
         page = result.answer

@@ -1,4 +1,4 @@
-"""What a node counts for /metrics, from its start on. All other figures are read when the page is asked for (metrics.py)."""
+"""What a node counts from its start on, for /metrics and its status. All other figures are read on request."""
 
 from collections import defaultdict, deque
 from typing import Final
@@ -23,13 +23,13 @@ class RecentDurations:
     """Durations of the last 5 seconds, at most 1,024 of them."""
 
     def __init__(self) -> None:
-        self._ended: deque[tuple[int, int]] = deque(maxlen=RECENT_MAX)  # when, and how long it took
+        self._ended: deque[tuple[int, int]] = deque(maxlen=RECENT_MAX)  # when each one ended, and how long it took
 
     def add(self, now_ns: int, duration_ns: int) -> None:
         self._ended.append((now_ns, duration_ns))
 
     def quantiles_us(self, now_ns: int, *quantiles: float) -> list[int]:
-        """In microseconds, at least 1; 0 if there was nothing."""
+        """Return the quantiles in microseconds. Each is at least 1, or 0 if there are no recent durations."""
         recent = sorted(duration_ns for ended_ns, duration_ns in self._ended if now_ns - ended_ns <= RECENT_NS)
         if not recent:
             return [0] * len(quantiles)
@@ -54,11 +54,11 @@ class CachedImbalance:
 
 @attrs.define(eq=False)
 class Counters:
-    """`answered` and `refused` are calls, by method. A call that was forwarded is counted where it was answered."""
+    """`answered` and `refused` count calls by method. A forwarded call is counted on the node that answers it."""
 
     answered: defaultdict[int, int] = attrs.field(factory=lambda: defaultdict(int))
     refused: defaultdict[tuple[int, str], int] = attrs.field(factory=lambda: defaultdict(int))  # and by reason
-    elections: int = 0  # in which this node was a candidate
+    elections: int = 0  # those in which this node was a candidate
     leader_changes: int = 0
     digest_differences: int = 0
     event_loop_delay: Histogram = attrs.field(factory=Histogram)

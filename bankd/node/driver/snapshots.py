@@ -1,10 +1,12 @@
-"""Run the jobs of the snapshot manager: one task for each queue, blocking calls in a thread, other work in slices with pauses.
+"""Run the jobs of the snapshot manager, with one task for each queue.
 
-Slices and pauses are short: a commit passes the loops of leader and followers several times, and meets a slice at some of them.
-Taking a snapshot of a million transfers is 2,400 slices of 0.2 ms. It keeps the loop busy for a tenth of the time, and lasts some
-seconds. With slices and pauses several times as long it took as much of the loop, and p99 of a turn meanwhile was twice as late
-(`python -m bench.loop_stalls`). A follower that restores a snapshot delays only its own answers to heartbeats, and the cluster waits for
-it, so it pauses less.
+Blocking calls run in a thread, and other work runs in slices with pauses. Both slices and pauses are short, because a
+commit passes the loops of the leader and its followers several times, and may meet a slice each time.
+
+A snapshot of a million transfers takes 2,400 slices of 0.2 ms. It keeps the loop busy for a tenth of the time, and
+lasts some seconds. Slices and pauses several times as long take the same share of the loop, but double the p99 delay of
+a turn (`python -m bench.loop_stalls`). A follower that restores a snapshot delays only its own answers to heartbeats,
+and the cluster waits for it, so it pauses less.
 """
 
 from collections.abc import Awaitable, Callable
@@ -17,7 +19,7 @@ from bankd.snapshot.jobs import JobQueue, Work, next_step, rest
 
 REST_S: Final = 0.002  # after each slice
 URGENT_REST_S: Final = 0.0005
-LONG_REST_S: Final = 0.02  # some five times as long as a step of a merge
+LONG_REST_S: Final = 0.02  # about five times as long as a step of a merge
 
 Block = Callable[[Callable[[], None]], Awaitable[None]]
 
@@ -51,5 +53,5 @@ async def _do(work: Work[None], block: Block, rest_s: float) -> None:
             continue
         try:
             await block(step)
-        except Exception as failure:  # the work's own affair, which raises it again if it is not
+        except Exception as failure:  # it is thrown into the job, which handles it or raises it again
             error = failure

@@ -1,4 +1,4 @@
-"""The latest events that an operator asks for after an incident: leaders, members, failures. The dashboard shows them.
+"""The latest events that an operator looks for after an incident: leaders, members, failures. The dashboard shows them.
 
 Each event is a sentence. The node's log has the same events with more detail, and has them after a restart, too.
 """
@@ -23,10 +23,10 @@ EVENTS_MAX: Final = 200
 
 @unique
 class EventKind(StrEnum):
-    """The values are in the JSON of the dashboard."""
+    """The kinds of events. The values appear in the JSON of the dashboard."""
 
-    LEADER = "leader"  # there is a new one
-    LEADERLESS = "leaderless"  # until the next LEADER
+    LEADER = "leader"  # a new leader is known
+    LEADERLESS = "leaderless"  # there is no leader until the next LEADER
     MEMBERS = "members"  # the configuration changed
     FAILURE = "failure"
     NOTE = "note"
@@ -40,7 +40,7 @@ class TimelineEvent:
 
 
 class Timeline:
-    """`events`: the oldest first."""
+    """`events` holds the latest EVENTS_MAX events, the oldest first."""
 
     def __init__(self, node_id: NodeId, configuration: Configuration, wall_ns: Callable[[], int]) -> None:
         self.events: deque[TimelineEvent] = deque(maxlen=EVENTS_MAX)
@@ -89,7 +89,7 @@ class Timeline:
             self.add(EventKind.LEADER, f"{event.leader_id} leads term {event.term}")
 
     def _configuration_known(self, now: Configuration) -> None:
-        """Add what a change of the members did, once it is finished."""
+        """Add the effects of a membership change, once it is finished."""
         if now.voters_outgoing:
             return
         before, self._configuration = self._configuration, now

@@ -58,7 +58,8 @@ def node_status(node: Node) -> NodeStatus:
         data_dir=node.data_dir.path_text,
         data_dir_is_new=node.data_dir.is_new,
         members=_cluster_members(node),
-        # Committed or not: a node that has just started does not know yet what is committed, and would seem able to go back.
+        # The version counts even if it is not known to be committed. A node that has just started does not know yet
+        # what is committed, and would otherwise seem able to go back to an older program.
         cluster_version=raft.configuration.version,
         cluster_version_max=replica.versions.newest,
         security=node.add_plaintext(_security(node)),
@@ -78,7 +79,7 @@ def mesh_status(node: Node) -> MeshStatus:
 
 
 def _unseen(node: Node, node_id: NodeId) -> MeshMember:
-    """A member of which this process has received nothing."""
+    """Return the row of a member that this process has not heard of by gossip."""
     return MeshMember(
         node_id=node_id,
         address=node.book.address_of(node_id),
@@ -164,7 +165,7 @@ def _directory_id_of(node: Node, node_id: NodeId) -> DirectoryId:
 
 
 def change_of(now: Configuration, node_id: NodeId) -> str:
-    """What an unfinished change does to a node's vote."""
+    """Return what an unfinished membership change does to a node's vote, or ""."""
     if not now.voters_outgoing or (node_id in now.voters) == (node_id in now.voters_outgoing):
         return ""
     return "arriving" if node_id in now.voters else "leaving"

@@ -1,13 +1,14 @@
 """The dashboard: a page at `/` that shows the whole cluster, live, as the node that serves it sees it.
 
-The page and its two files hold no data. The data comes from `/events`, as server-sent events, one a second:
+The page and its two files hold no data. The data comes from `/events` as server-sent events, one each second:
 
-    cluster   the present state: what `bankctl cluster health` would complain about, and /status of each node that answers
-    samples   [time in ms, leader, transfers per second, median and 99th percentile of the commit time in us], one every 5 seconds
+    cluster   the present state: the checks of `bankctl cluster health`, and /status of each node that answers
+    samples   [time in ms, leader, transfers per second, p50 and p99 of the commit time in us], one every 5 seconds
     events    [time in ms, kind, sentence]
 
-The first event has all samples and events that the node remembers, and each later one has those that are new. For them the node asks the others
-for their status every 5 seconds, also while no page is open: someone who opens the page after an incident wants to see what led to it.
+The first event has all samples and events that the node remembers, and each later one has only the new ones. To take
+the samples, the node asks the others for their status every 5 seconds, even while no page is open: an operator who
+opens the page after an incident wants to see what led to it.
 """
 
 import json
@@ -35,10 +36,10 @@ log = logging.getLogger("bankd.node.dashboard")
 
 T = TypeVar("T")
 
-LIVE_S: Final = 1.0  # between two looks at the cluster while a page is open
-SAMPLE_S: Final = 5.0  # between two samples, and between two looks while no page is open
+LIVE_S: Final = 1.0  # between two polls of the cluster while a page is open
+SAMPLE_S: Final = 5.0  # between two samples, and between two polls while no page is open
 SAMPLES_MAX: Final = 720  # an hour
-RATE_S_MAX: Final = 1.5 * SAMPLE_S  # over which transfers per second are counted
+RATE_S_MAX: Final = 1.5 * SAMPLE_S  # the window over which transfers per second are counted
 LAG_ENTRIES_MAX: Final = 1000  # as in the alert BankFollowerLags
 NS_PER_MS: Final = 1_000_000
 
@@ -56,7 +57,7 @@ CONTENT_SECURITY_POLICY: Final = (
 
 
 class Sample(NamedTuple):
-    """A row of the JSON. None: not known."""
+    """One row of `samples` in the JSON. None means that the value is not known."""
 
     time_ms: int
     leader: str | None
@@ -82,14 +83,14 @@ class Dashboard:
         self._health = health
         self._wall_ns = wall_ns
         self._readers = 0
-        self._wanted = trio.Event()  # the first reader came
-        self._looked = trio.Event()  # replaced after each look
-        self._cluster = b""  # JSON; empty: the node does not run
+        self._wanted = trio.Event()  # set when a reader arrives
+        self._looked = trio.Event()  # set and replaced after each poll
+        self._cluster = b""  # the JSON of `cluster`, as of the last poll that had a reader
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
         self._counts: deque[tuple[float, int]] = deque()  # time and transfers, over the last RATE_S_MAX
 
     async def run(self) -> None:
-        """Look at the cluster again and again until cancelled. An error in here must not end the node, nor fill its log."""
+        """Poll the cluster until cancelled. An error in here must neither end the node nor fill its log."""
         last_error = ""
         while True:
             try:
@@ -106,7 +107,7 @@ class Dashboard:
             self._wanted = trio.Event()
 
     async def follow(self) -> AsyncGenerator[bytes, None]:
-        """Server-sent events for one reader, until the node ends."""
+        """Yield the server-sent events for one reader, until the node ends."""
         self._readers += 1
         self._wanted.set()
         sample: Sample | None = None  # the last one that the reader has
@@ -160,13 +161,16 @@ class Dashboard:
 
 
 def view_of_node(own: NodeStatus, others: Sequence[NodeStatus]) -> ClusterView:
-    """The cluster as one node sees it, given the other nodes that answer it."""
+    """Return the cluster as one node sees it, given the statuses of the other nodes that answered it."""
     silent = Refusal(Code.UNAVAILABLE, "NODE_UNREACHABLE", f"{own.node_id} got no answer from it", retryable=True)
     return view_of([("", own), *(("", status) for status in others)], silent)
 
 
 def cluster_object(node_id: str, view: ClusterView, mesh: MeshStatus, sample: Sample) -> dict[str, object]:
-    """The cluster as `node_id` sees it. `checks` and `views` have the keys of `bankctl cluster health -o json` and of /status."""
+    """Return the cluster as `node_id` sees it, for the JSON.
+
+    `checks` has the keys of `bankctl cluster health -o json`, and `views` has those of /status.
+    """
     checks = [*_without_nodes(view), *_warnings(view)]
     return {
         "node": node_id,
@@ -186,7 +190,7 @@ def cluster_object(node_id: str, view: ClusterView, mesh: MeshStatus, sample: Sa
 
 
 def _without_nodes(view: ClusterView) -> list[Check]:
-    """What concerns the whole cluster comes first."""
+    """Return the checks, with those of the whole cluster before those of single nodes."""
     names = {node.name for node in view.nodes}
     return sorted(checks_of(view), key=lambda check: check.name in names)
 
@@ -207,7 +211,7 @@ def _warnings(view: ClusterView) -> Iterator[Check]:
 
 
 def _after(last: T | None, remembered: deque[T]) -> list[T]:
-    """Those that came after `last`, whatever the clock said; all if `last` is None or forgotten."""
+    """Return the items after `last`, by position and not by time. Return all if `last` is None or forgotten."""
     return [*takewhile(lambda one: one is not last, reversed(remembered))][::-1]
 
 

@@ -1,6 +1,7 @@
-"""The figures of a node for /metrics. All are read from the node when the page is asked for; `counters.py` has what must be counted.
+"""The figures of a node for /metrics. They are read from the node on each request; driver/counters.py has the counts.
 
-Names follow the rules of Prometheus: base units, `_total` for what only grows. docs/monitor.md explains the ones to watch.
+Names follow the rules of Prometheus: base units, and `_total` for what only grows. docs/monitor.md explains the ones
+to watch.
 """
 
 from collections.abc import Callable, Iterator
@@ -115,7 +116,7 @@ def _clock(clock: ClockStatus) -> Iterator[Metric]:
 
 
 def _peers(status: NodeStatus, mesh: MeshStatus) -> Iterator[Metric]:
-    # A new leader does not know yet what the others have stored. What they have applied, they say by gossip.
+    # A new leader does not know yet what the others have stored, so it uses what gossip says they have applied.
     applied = {member.node_id: member.applied_index for member in mesh.members}
     connected = GaugeMetricFamily("bank_peer_connected", "Whether this node is connected to a member.", labels=["peer"])
     rtt = GaugeMetricFamily("bank_peer_round_trip_seconds", "Duration of the last ping to a member.", labels=["peer"])

@@ -1,4 +1,7 @@
-"""The pages of a node (bankd/http/pages.py says how to add one), and the HTTP side that serves them from the start of the process on."""
+"""The pages of a node, and the HTTP server that serves them from the start of the process.
+
+bankd/http/pages.py explains how to add a page.
+"""
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
@@ -98,7 +101,7 @@ async def _accept(listener: trio.abc.Listener[trio.abc.Stream]) -> ByteStream:
 
 
 class TrioStream(ByteStream):
-    """A stream of trio as one of anyio."""
+    """Adapts a trio stream to anyio's interface."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream

@@ -1,7 +1,7 @@
 """The page /status: the cluster as this node sees it, in JSON.
 
-Where a key is also in `bankctl cluster status -o json`, it means the same and has the same form: 64-bit numbers are strings, and what is
-not known is left out. `bankctl` asks every node. This page knows about the others only what this node knows.
+A key that is also in `bankctl cluster status -o json` has the same meaning and form: 64-bit numbers are strings, and
+unknown values are left out. `bankctl` asks every node, but this page has only what this node knows of the others.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ def status_object(status: NodeStatus, mesh: MeshStatus) -> Row:
         "voters": str(sum(member.voter for member in status.members)),
         "imbalance": str(status.imbalance),
         "cluster_version": str(status.cluster_version),
-        "node": status.node_id,  # the one that says all this
+        "node": status.node_id,  # the node that serves this page
         "nodes": [_row(status, member, versions) for member in status.members],
     }
 
@@ -41,7 +41,7 @@ def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str
             rtt_us=member.rtt_us,
             last_heard_ms=member.last_heard_ms,
             outside=member.outside,
-            match_index=member.match_index,  # what it has stored; only the leader knows
+            match_index=member.match_index,  # what the member has stored; only the leader knows
             version=versions.get(member.node_id),
         ),
     }
@@ -93,5 +93,5 @@ def _own_row(status: NodeStatus) -> Row:
 
 
 def _known(**values: str | int | None) -> Row:
-    """Those that are not 0, "" or None."""
+    """Return the values as strings, without those that are 0, "" or None."""
     return {key: str(value) for key, value in values.items() if value}

@@ -1,11 +1,12 @@
 """Where the other nodes are, and which data directory belongs to each node id.
 
-Two sources have a member's address: the configuration (from the log, corrected by this node's configuration file) and the member
-itself, by gossip. Either may be wrong from here: a member moves, or a tunnel leads elsewhere. So links try each address in turn.
-The one where the member answered last comes first, and is the one that other nodes and clients get.
+A member's address has two sources: the configuration (from the log, corrected by this node's configuration file), and
+the member itself, by gossip. Either may be wrong as seen from here, because a member moves or a tunnel leads elsewhere.
+So links try each address in turn. The address where the member answered last comes first, and is the one that other
+nodes and clients get.
 
-The configuration also holds the data directory's id of each member that was added later. For the first members, the first
-connection decides.
+The configuration also holds the id of the data directory of each member that was added later. For the first members,
+the first connection decides.
 """
 
 from collections.abc import Collection, Mapping
@@ -20,35 +21,38 @@ from bankd.wire.hello import Hello, check_hello, check_program, check_unlisted_p
 
 @attrs.define
 class AddressBook:
-    """`addresses` holds every member of the configuration, this node included; `unlisted_peers` holds
-    connected peers that it does not contain, because they were added in a newer configuration.
+    """The addresses and data directories of the other nodes.
 
-    `known_peers` remembers, over restarts too, the data directory that was first met under each name, and how often it was
-    started. A voter that lost its disk, or a part of what was on it, has forgotten votes and acknowledgements: let in under
-    its old name, it could help to elect a leader without a committed entry (tests/FAULTS.md, D09, D10).
+    `addresses` holds every member of the configuration, this node included. `unlisted_peers` holds connected peers that
+    are not in it, because they were added in a newer configuration.
+
+    `known_peers` remembers, across restarts, the data directory that was first met under each name, and how often it
+    was started. A voter that has lost its disk, or a part of it, has forgotten votes and acknowledgements. If it were
+    let in under its old name, it could help to elect a leader that lacks a committed entry (tests/FAULTS.md, D09, D10).
     """
 
     addresses: dict[NodeId, str]
     known_peers: KnownPeers
     unlisted_peers: dict[NodeId, str] = attrs.field(factory=dict, init=False)
-    _directory_ids: Mapping[NodeId, DirectoryId] = attrs.field(
-        factory=dict, init=False
-    )  # as the configuration has them
-    _configured: Mapping[NodeId, str] = attrs.field(factory=dict, init=False)  # addresses, as it had them
-    _candidates: dict[NodeId, tuple[str, ...]] = attrs.field(factory=dict, init=False)  # of those with more than one
+    # The directory ids and the addresses that the configuration last had.
+    _directory_ids: Mapping[NodeId, DirectoryId] = attrs.field(factory=dict, init=False)
+    _configured: Mapping[NodeId, str] = attrs.field(factory=dict, init=False)
+    # The addresses of members that have more than one.
+    _candidates: dict[NodeId, tuple[str, ...]] = attrs.field(factory=dict, init=False)
 
     def address_of(self, node_id: str | None) -> str:
-        """The most likely address of a member, as host:port. Empty for None and for nodes that are not members."""
+        """Return the most likely address of a member as host:port, or "" for None and for other nodes."""
         return self.addresses_of(NodeId(node_id))[0] if node_id in self.addresses else ""
 
     def addresses_of(self, peer: NodeId) -> tuple[str, ...]:
-        """Up to three addresses of a member or an unlisted peer, the most likely one first."""
+        """Return up to three addresses of a member or an unlisted peer, the most likely one first."""
         return self._candidates.get(peer) or (self.addresses.get(peer) or self.unlisted_peers.get(peer, ""),)
 
     def known_start(self, member: NodeId) -> Start | None:
-        """The last known start of a member; None for other nodes, and for members that never connected.
+        """Return the last known start of a member, or None for other nodes and for members that never connected.
 
-        For a member that was added later, the data directory in the configuration counts, whichever connected under its id before.
+        For a member that was added later, the data directory in the configuration counts, even if another one has
+        connected under its id before.
         """
         if member not in self.addresses:
             return None
@@ -58,7 +62,7 @@ class AddressBook:
         return Start(directory_id)
 
     def known_directory_ids(self) -> dict[NodeId, DirectoryId]:
-        """The data directory of each member that is known."""
+        """Return the id of each member's data directory, as far as it is known."""
         starts = {member: self.known_start(member) for member in self.addresses}
         return {member: start.directory_id for member, start in starts.items() if start is not None}
 
@@ -86,13 +90,12 @@ class AddressBook:
     def set_members(
         self, configured: Mapping[NodeId, str], directory_ids: Mapping[NodeId, DirectoryId]
     ) -> list[NodeId]:
-        """Hold these members, with the addresses and directory ids of the configuration; return those that are new here."""
+        """Replace the members by those of a configuration, and return the ones that are new here."""
         for member, address in configured.items():
             if address == self._configured.get(member):
                 continue
-            if (
-                member in self.addresses and member not in self._configured
-            ):  # this node's file knew it, and maybe better
+            if member in self.addresses and member not in self._configured:
+                # This node's configuration file has an address too, which may be the better one.
                 self._candidates[member] = tuple(dict.fromkeys((self.addresses[member], address)))
             else:
                 self.addresses[member] = address
@@ -105,7 +108,7 @@ class AddressBook:
         return new
 
     def record_reached(self, peer: NodeId, address: str) -> None:
-        """The peer answered at this address."""
+        """Remember that the peer answered at this address, so that it is tried first."""
         if peer in self.addresses:
             self._candidates[peer] = tuple(dict.fromkeys((address, *self.addresses_of(peer))))
 
@@ -116,7 +119,7 @@ class AddressBook:
             self._candidates[member] = tuple(dict.fromkeys((self.address_of(member), address, self.addresses[member])))
 
     def with_address(self, refusal: Refusal) -> Refusal:
-        """The refusal with the address of the leader that it names."""
+        """Return the refusal, completed with the address of the leader that it names."""
         if not refusal.leader_id:
             return refusal
         return attrs.evolve(refusal, leader_address=self.address_of(refusal.leader_id))

@@ -1,7 +1,7 @@
 """Receive the gossip messages of one other node, on one connection.
 
-The handshake identified that node, so a message that names another sender closes the connection. The only answers on this
-connection are pongs; answers to gossip messages travel on a connection of `GossipSender`.
+The handshake has identified that node, so a message that names another sender closes the connection. The only answers
+on this connection are pongs. Answers to gossip messages travel on a connection of `GossipSender`.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ from bankd.wire.methods import Method
 
 
 class GossipReceiver:
-    """An accepted connection. `take` is handed each message."""
+    """An accepted gossip connection. `take` is called with each message."""
 
     role = PeerRole.MESH
     is_client = False

@@ -1,13 +1,14 @@
-"""Send gossip messages, over one connection to each address that was used lately.
+"""Send gossip messages, over one connection to each address that was used recently.
 
-A message opens the connection that it needs, and the connection stays open while messages follow. Gossip tolerates loss, so sending
-never waits: what cannot leave is dropped, and a broken connection loses the messages on it.
+A message opens the connection that it needs, and the connection stays open while messages follow. Gossip tolerates
+loss, so sending never waits: a message that cannot leave is dropped, and a broken connection loses the messages on it.
 
 Rules
 - At most `connections_max` connections are open. A new one replaces the one that was unused the longest.
-- A message that names its receiver is dropped if another node answers there, because addresses are reused.
-- A message is sent with a ping, unless one is unanswered. A connection whose ping stays unanswered for too long is closed, and the
-  next message dials again. TCP alone would retry ever more rarely, and keep two halves of a cluster apart after their network works.
+- A message that names its receiver is dropped if another node answers at the address, because addresses are reused.
+- A ping goes with each message, unless one is still unanswered. A connection whose ping stays unanswered for too long
+  is closed, and the next message dials again. TCP alone would retry ever more rarely, and so keep two halves of a
+  cluster apart after their network works again.
 """
 
 import logging
@@ -32,9 +33,9 @@ from bankd.wire.methods import Method
 
 log = logging.getLogger("bankd.node.gossip_sender")
 
-CONNECT_S: Final = 2.0  # dial and exchange Hellos
+CONNECT_S: Final = 2.0  # to dial, and again to exchange Hellos
 PONG_TIMEOUT_S: Final = 4.0  # for the answer to a ping
-MESSAGES_WAITING_MAX: Final = 8  # for a connection that is being made
+MESSAGES_WAITING_MAX: Final = 8  # messages that may wait while a connection is being made
 OUTBOX_BYTES_MAX: Final = FRAME_BYTES_MAX  # of unsent messages: a full member table fits, 2.7 MiB at most
 
 _PING: Final = encode_frame(FrameKind.PING, Method.NONE, 0)
@@ -45,9 +46,9 @@ class GossipConnection:
 
     def __init__(self, address: str, now_s: float) -> None:
         self.address = address
-        self.scope = trio.CancelScope()  # to cancel it closes the connection
+        self.scope = trio.CancelScope()  # cancelling it closes the connection
         self.used_s = now_s
-        self.ping_sent_s: float | None = None  # of the ping that is unanswered
+        self.ping_sent_s: float | None = None  # when the unanswered ping was sent
         self._peer: NodeId | None = None  # the node that answered; None before the handshake
         self._sender: FrameSender | None = None
         self._waiting: list[tuple[NodeId | None, bytes]] = []
@@ -103,8 +104,11 @@ class GossipSender:
         connections_max: int,
         kept_s: float,
     ) -> None:
-        """`known`: the last start that is known of a member. `is_waiting`: whether this node waits to be added. Then
-        failures are logged as warnings, for they may be the reason. `kept_s`: how long a connection stays open without a message."""
+        """`known` returns the last known start of a member. `kept_s` is how long an unused connection stays open.
+
+        `is_waiting` says whether this node waits to be added. Failures are then logged as warnings, because they may be
+        the reason why it still waits.
+        """
         assert connections_max > 0, "a mesh needs connections"
         self._environment = environment
         self._receiver = receiver
@@ -119,7 +123,7 @@ class GossipSender:
         self._unreachable = RateLimitedLog(log, trio.current_time, lines_max=1)
 
     def begin(self, nursery: trio.Nursery) -> None:
-        """Have connections run in `nursery`, whose owner ends them."""
+        """Run the connections in `nursery` from now on. Its owner ends them."""
         self._nursery = nursery
 
     def send(self, envelope: Envelope) -> None:

@@ -1,7 +1,8 @@
 """Ask the seeds of a running cluster for its id, and whether this node's id is free there.
 
-This happens once for each data directory, while it holds nothing but its lock: a node that is refused can be started again under
-another id. The node asks its seeds in turn until one answers, because the machines of a site may start in any order.
+This happens once for each data directory, while it holds nothing but its lock. So a node that is refused can be started
+again under another id. The node asks its seeds in turn until one answers, because the machines of a site may start in
+any order.
 """
 
 import logging
@@ -24,12 +25,12 @@ from bankd.wire.hello import Hello, PeerRole, check_hello
 
 log = logging.getLogger("bankd.node.joining")
 
-ANSWER_S: Final = 2.0  # dial and exchange Hellos
+ANSWER_S: Final = 2.0  # to dial and exchange Hellos
 PAUSE_S: Final = 1.0  # between two rounds
 
 
 async def wait_admission(config: Config, environment: Environment, shutdown: trio.Event) -> Admission | None:
-    """Return what the first seed that answers says; None when `shutdown` is set before.
+    """Return the answer of the first seed that answers, or None if `shutdown` is set first.
 
     Raises:
       JoinRefused: the seed refused this node.

@@ -1,20 +1,22 @@
 """Keep links to the members of the configuration, and decide which other nodes may connect as peers.
 
-Members are added and removed by the log alone (core/replica/membership_changes.py). A new configuration has these effects here:
+Only the log adds and removes members (core/replica/membership_changes.py). A configuration has these effects here:
 
-- Links: this node keeps one to each node that may be a member, from the moment its addition is in the log until it certainly
-  is not a member any more.
-- Unlisted peers: a peer that no configuration known here contains was added since, and may be the leader. This node links back to
-  it. A node that waits to be added hears from its first leader this way, and so does a member that was down for long.
-- Refused peers: a peer whose Hello would now be refused is closed, dials again, and learns why. So a removed node learns of its
-  removal (`NodeRemoved`). The leader stays connected until it has transferred its leadership.
-- Old programs: a node whose program does not support the cluster version is refused, member or not. So every node that connects says
-  what it reads, and one that would be refused is not added.
-- Replaced nodes: when another data directory comes under an old node id, the connection of the former one closes immediately, so that
-  its messages cannot be taken for those of the new one.
+- Links: this node keeps a link to each node that may be a member, from the moment its addition is in the log until it
+  is certain that it is no longer a member.
+- Unlisted peers: a peer that is in no configuration known here was added later, and may be the leader. This node links
+  back to it. That is how a node that waits to be added hears from its first leader, and so does a member that was down
+  for long.
+- Refused peers: a peer whose Hello would now be refused is closed. It dials again and learns why, so a removed node
+  learns of its removal (`NodeRemoved`). The leader stays connected until it has transferred its leadership.
+- Old programs: a node whose program does not support the cluster version is refused, member or not. So every node that
+  connects says which versions it reads, and one that would be refused is not added.
+- Replaced nodes: when another data directory appears under an old node id, the connection of the former one is closed
+  immediately, so that its messages cannot be taken for those of the new one.
 
-Limits: a node that led a minority while it was removed, and had started a change of its own, has a configuration that looks newer.
-The others accept it as an unlisted peer. It cannot win an election, and does not learn that it was removed.
+Limits: a node that led a minority while it was removed, and had started a change of its own, has a configuration that
+looks newer. The others accept it as an unlisted peer. It cannot win an election, and does not learn that it was
+removed.
 """
 
 from collections.abc import Callable, Sequence
@@ -43,7 +45,7 @@ from bankd.wire.methods import RAFT
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.requests import ChangeMembers
 
-VERSIONS_MAX: Final = 1_000  # nodes whose programs are remembered
+VERSIONS_MAX: Final = 1_000  # the number of nodes whose versions are remembered
 ENDPOINTS_MAX: Final = 9  # in a Hello, whose size is limited
 
 
@@ -142,8 +144,8 @@ class Members:
         for message in messages:
             link = self.links.get(message.to)
             if link is None or (sender := link.sender) is None:
-                continue  # Raft counts on losses
-            # A leader sends the same entries to followers that are at the same index, in messages that differ in nothing else.
+                continue  # Raft tolerates lost messages
+            # Followers at the same index get equal messages, so one encoded frame serves them all.
             if not (entries and isinstance(message, AppendRequest) and message.entries is entries):
                 frame = encode_frame(ITEM, RAFT, 0, encode_message(message))
                 entries = message.entries if isinstance(message, AppendRequest) else ()
@@ -182,7 +184,7 @@ class Members:
             link.close_if_too_old()
 
     def peer_accepted(self, theirs: Hello) -> None:
-        """A peer has connected, and its Hello was accepted."""
+        """Record a peer whose Hello was accepted, and link back to it if it is unlisted."""
         book = self._book
         book.known_peers.record_start(theirs.node_id, theirs.start)
         if theirs.node_id not in book.addresses and (address := self._address_in(theirs)):
@@ -192,7 +194,7 @@ class Members:
             link.peer_dialled(theirs.start)
 
     def record_version(self, theirs: Hello) -> None:
-        """Remember what a node reads, in case it is to be added, and which version the cluster has."""
+        """Remember which versions a node reads, in case it is to be added, and which version the cluster has."""
         self._peers_version = max(self._peers_version, theirs.cluster_version)
         self._report_version(self.cluster_version)
         self._versions.pop(theirs.node_id, None)
@@ -201,7 +203,7 @@ class Members:
             del self._versions[next(iter(self._versions))]
 
     def _address_in(self, theirs: Hello) -> str:
-        """The address of an unlisted peer by its Hello, or else by gossip. Empty if neither has it."""
+        """Return the address of an unlisted peer from its Hello, or else from gossip, or "" if neither has it."""
         told = {theirs.leader_id: theirs.leader_address, **{one.node_id: one.address for one in theirs.endpoints}}
         heard = self._mesh.members.get(theirs.node_id)
         return told.get(theirs.node_id) or ("" if heard is None else heard.claim.address)
@@ -214,8 +216,11 @@ class Members:
     # Changes
 
     def make_change_call(self, reply_to: ReplyTo, asked: ChangeMembers, deadline_ns: int) -> ChangeCall | Refusal:
-        """Complete an operator's request with what this node knows: addresses of new nodes, ids of all data directories, and which
-        new nodes only learn. Those are added as learners, and cannot replace a voter."""
+        """Complete an operator's request with what this node knows.
+
+        That is the addresses of the new nodes, the ids of all data directories, and which new nodes only learn. Those
+        are added as learners, and cannot replace a voter.
+        """
         add = tuple(map(self._newcomer, asked.add))
         if asked.remove and (learners := [one.node_id for one in add if one.is_learner]):
             return refusals.only_learns(learners[0])

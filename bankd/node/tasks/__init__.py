@@ -1,1 +1,1 @@
-"""The tasks of a running node. `run` starts them, and shows what ends with each."""
+"""The tasks of a running node. run.py starts them, and shows what a failure of each one ends."""

@@ -1,7 +1,8 @@
 """Accept connections: exchange Hellos, check them, run each connection, and close it at its end.
 
-Each connection has one task, which sleeps while all that is sent fits in the kernel: one other task receives for all (receiver.py). A protocol error of the other
-side closes that connection and no other (tests/FAULTS.md, N08, N09).
+Each connection has one task, which sleeps as long as the kernel takes all that is sent. One other task receives for all
+connections (io/receiver.py). A protocol error of the other side closes that connection and no other (tests/FAULTS.md,
+N08, N09).
 """
 
 import logging
@@ -48,9 +49,8 @@ log = logging.getLogger("bankd.node.acceptor")
 
 HANDSHAKE_S: Final = 5.0  # then a connection without a Hello is closed
 OUTBOX_BYTES_MAX: Final = 8 * 1024 * 1024  # answers that one connection may leave unread
-UNLISTED_PEERS_MAX: Final = (
-    16  # a node that was down for long meets the members that were added since; few clusters have as many
-)
+# A node that was down for long meets the members that were added since, and few clusters add that many.
+UNLISTED_PEERS_MAX: Final = 16
 
 TOO_MANY_CONNECTIONS: Final = Refusal(
     Code.RESOURCE_EXHAUSTED,
@@ -93,8 +93,10 @@ class Acceptor:
             pass  # connections end all the time
 
     async def check_connections(self) -> None:
-        """Once a second until cancelled, close connections that are dead or not allowed any more, and tell clients when members
-        have new addresses."""
+        """Check the connections once a second, until cancelled.
+
+        Close those that are dead or no longer allowed, and tell clients when the members' addresses have changed.
+        """
         known, had_places = self._node.members.endpoints(), True
         async for _ in periodic(CHECK_INTERVAL_S):
             self._fit_memory()
@@ -114,7 +116,7 @@ class Acceptor:
         self._connections.fit_memory(share_bytes(self._node.supplies.memory.min_bytes * MEMORY_LEFT_SHARE))
 
     def _send_new_addresses(self) -> None:
-        """Send clients a new Hello: a client that stays with this node for long needs current addresses when the node ends."""
+        """Send clients a new Hello. A client that stays for long needs current addresses when this node ends."""
         hello = encode_hello(self._node.hello())
         for connection in self._connections:
             if connection.role is PeerRole.CLIENT:
@@ -149,7 +151,7 @@ class Acceptor:
             self._connections.remove(connection)
 
     async def _do_in_turn(self, place: trio.CancelScope, host: str, work: Work) -> None:
-        """Do the work of a handshake."""
+        """Do the work of a TLS handshake at the host's turn. The wait does not count towards its timeout."""
         with own_time(place):
             await self._node.receiver.turns.do(host, work)
 
@@ -185,16 +187,16 @@ class Acceptor:
             refusal = self._node.book.check_hello(ours, theirs)
             if refusal is None:
                 return self._check_unlisted(theirs.node_id)
-            # A node restored from an older copy refills, unless the original is connected: then two nodes run under one id.
+            # A node restored from an older copy refills. But if the original is connected, two nodes run under one id.
             is_double = refusal.reason == OLDER_COPY and theirs.node_id in self._connections.peers
             return directory_in_use(theirs.node_id) if is_double else refusal
         refusal = check_hello(ours, theirs, known=self._node.book.known_start(theirs.node_id))
-        if refusal is None and not theirs.cluster_id:  # it joins: as a member it would be refused
+        if refusal is None and not theirs.cluster_id:  # it is joining, and would be refused as a member too
             refusal = check_program(ours, theirs)
         return refusal or self._gossiper.check_hello(theirs)
 
     def _check_unlisted(self, peer: NodeId) -> Refusal | None:
-        """Refuse a peer that says it was added lately, if there are too many. In plain text, anyone can say so."""
+        """Refuse a peer that claims to be newly added, if there are too many. Without TLS, anyone can claim that."""
         book = self._node.book
         unlisted = (self._connections.peers | book.unlisted_peers.keys()) - book.addresses.keys()
         is_new = peer not in book.addresses and peer not in unlisted
@@ -212,7 +214,7 @@ class Acceptor:
         return connection
 
     def _caller_of(self, stream: trio.abc.Stream, theirs: Hello) -> str:
-        """Return whose limits apply (caller_limits.py). No client has the name of a node: there is a space in it."""
+        """Return whose limits apply (bankd/auth/limits.py). A node's name has a space, so no client can have it."""
         if theirs.role is not PeerRole.CLIENT:
             return f"node {theirs.node_id}"
         return self._access.name_of(stream, theirs) or peer_host(stream)

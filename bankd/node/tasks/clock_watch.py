@@ -27,7 +27,8 @@ async def watch_clock(node: Node) -> None:
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             clock = node.replica.clock_status
-            # A node that has heard only the wrong one of its peers so far finds the clocks disputed for a moment.
+            # A verdict must hold for two checks. A node that has so far heard only from a peer with a wrong clock finds
+            # the clocks disputed for a moment.
             if clock.verdict == previous and clock.verdict not in (reported, ClockVerdict.UNCHECKED):
                 reported = clock.verdict
                 _report_clock(node, clock)

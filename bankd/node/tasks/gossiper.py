@@ -1,10 +1,10 @@
 """Drive gossip: call its timer, give it the messages that arrive, send those that it produces, and log what changes.
 
-One task calls the timer. The task that receives a message (gossip_receiver.py) handles it immediately, and `GossipSender` sends what
-follows from it in the same step. New addresses of members go to the address book.
+One task calls the timer. The task that receives a message (peers/gossip_receiver.py) handles it immediately, and
+`GossipSender` sends the resulting messages in the same step. New addresses of members go to the address book.
 
-Gossip decides neither which node this one accepts as a peer (the handshake does) nor which node votes (the log does). A failure
-costs one connection; nothing that a peer sends makes the gossiper raise.
+Gossip does not decide which nodes this one accepts as peers (the handshake does), nor which nodes vote (the log does).
+A failure costs one connection, and nothing that a peer sends makes the gossiper raise.
 """
 
 import logging
@@ -41,17 +41,19 @@ from bankd.wire.hello import Hello
 
 log = logging.getLogger("bankd.node.gossiper")
 
-PROBE_SHARE: Final = 0.3  # of the interval, for a direct answer; helpers take as long, and something is left
-DEAD_MEMORY_S: Final = 3600.0  # or, where news travels slowly, so many intervals:
+# The part of an interval that a probe waits for a direct ack. Indirect probes get as long again, which leaves a margin.
+PROBE_SHARE: Final = 0.3
+DEAD_MEMORY_S: Final = 3600.0  # a dead member is remembered this long, or for DEAD_MEMORY_INTERVALS if that is longer
 DEAD_MEMORY_INTERVALS: Final = 200
-KEPT_INTERVALS: Final = 30  # without a message: each member of a smaller mesh is probed more often than that
+# How long an unused connection stays open; in a smaller mesh each member is probed more often.
+KEPT_INTERVALS: Final = 30
 PAUSE_S_MIN: Final = 0.001  # a clock may read a little less than what was slept for
 LEAVE_S_MAX: Final = 0.5  # to send the last messages
-CHANGES_MAX: Final = 50  # logged in a second, as when a whole site starts
+CHANGES_MAX: Final = 50  # lines logged in a second; many members change at once when a whole site starts
 
 
 def make_mesh(config: Config, identity: Identity, addresses: Mapping[NodeId, str], random: Random) -> Mesh:
-    """This node's part in the mesh. It seeks the others at `addresses`, and at those that its configuration file says to join."""
+    """Return this node's gossip state. Its seeds are `addresses`, and `cluster.join` of the configuration."""
     local = Claim(
         node_id=identity.node_id,
         directory_id=identity.directory_id,

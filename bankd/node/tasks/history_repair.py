@@ -1,7 +1,7 @@
-"""Fetch history files that are damaged here from other nodes, over the links that this node has to them anyway.
+"""Replace damaged history files with copies from other nodes, fetched over this node's links to them.
 
-Every node has the same files, and the name of each proves its content. So any node can send one, as a part of its newest snapshot. This node
-keeps its log and its vote meanwhile.
+Every node has the same files, and file names contain a hash of the content. So any node can send one, as a part of its
+newest snapshot. This node keeps its log and its vote meanwhile.
 """
 
 import logging
@@ -35,7 +35,7 @@ ANSWER_S_MAX: Final = 5.0  # the other node reads the whole file before it sends
 
 
 class _NotSent(Exception):
-    """A peer did not send what it was asked for, and why."""
+    """A peer did not send what it was asked for. The message says why."""
 
 
 async def repair_history(node: Node, block: Block) -> None:
@@ -58,11 +58,11 @@ async def repair_history(node: Node, block: Block) -> None:
 
 
 async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: Block) -> None:
-    """Replace a history file by the copy of a peer. The peer's newest snapshot says where that begins.
+    """Replace a history file by a peer's copy. The header of the peer's newest snapshot gives the file's offset.
 
     Raises:
       _NotSent: the peer does not answer, or has no such file.
-      SnapshotDamaged, DataDirForeign: what it sent is something else.
+      SnapshotDamaged, DataDirForeign: what the peer sent is not that file.
       DiskFailed: it cannot be written here.
     """
     snapshot = await _ask(link, LogIndex(0), Term(0), 0)
@@ -86,7 +86,7 @@ async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: Block) -
 
 
 async def _ask(link: PeerLink, index: LogIndex, term: Term, offset: int) -> SnapshotPart:
-    """Ask for a part of a snapshot; index 0: of the newest. No part has bytes of two files."""
+    """Ask for a part of a snapshot, or of the newest one if `index` is 0. A part never spans two files."""
     answers: list[object] = []
     answered = trio.Event()
 
@@ -99,7 +99,7 @@ async def _ask(link: PeerLink, index: LogIndex, term: Term, offset: int) -> Snap
     if link.forward(request, ThisNode(), trio.current_time() + ANSWER_S_MAX, take) is not None:
         raise _NotSent("not connected")
     link.flush()
-    await answered.wait()  # by the deadline at the latest
+    await answered.wait()  # the link answers by the deadline at the latest
     if not isinstance(answers[0], Frame):
         raise _NotSent(f"refused ({answers[0]})")
     try:

@@ -1,4 +1,4 @@
-"""Ask the other nodes for their status, over the links that this node has to them anyway."""
+"""Ask the other nodes for their status, over this node's links to them."""
 
 from typing import Final
 
@@ -18,7 +18,7 @@ REQUEST: Final = Frame(FrameKind.REQUEST, 0, Method.GET_NODE_STATUS, int(ANSWER_
 
 
 class ThisNode:
-    """In the place of a caller's connection: the answers go to the `note` of each call."""
+    """Stands in for a client's connection in calls that this node makes. The answer goes to the call's `note`."""
 
     caller = ""
     forwarded_calls = 0
@@ -31,7 +31,7 @@ class ThisNode:
 
 
 async def peer_statuses(node: Node) -> list[NodeStatus]:
-    """Return what the nodes that answer within ANSWER_S_MAX say about themselves."""
+    """Return the status of each node that answers within ANSWER_S_MAX."""
     answers: list[object] = []
     all_answered = trio.Event()
     asked: list[PeerLink] = []
@@ -54,7 +54,7 @@ async def peer_statuses(node: Node) -> list[NodeStatus]:
 
 
 def _status_in(answer: object) -> NodeStatus | None:
-    """None: the node refused to answer, as when it shuts down, or what it says cannot be read."""
+    """Return the status in an answer, or None if the node refused, as in a shutdown, or the answer is malformed."""
     if not isinstance(answer, Frame):
         return None
     try:

@@ -1,35 +1,33 @@
-"""Log how far long steps are: one line every few seconds for each, and none for a short one.
+"""Log the progress of long steps: one line every few seconds for each, and none for a short step.
 
     progress node=n1 what='rows of snapshot 4100000 read' done=2100000 total=10000000 percent=21
 
-What a node does in the background, such as reading its disk at the start, is reported to `LongSteps`. What a leader sends to its followers is
-found in its state.
+Background work, such as reading the disk at the start, reports to `LongSteps`. The progress of what a leader sends to
+its followers is read from the replica's state.
 """
 
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import trio
 from trio_util import periodic
 
+from bankd.node.driver.node import Node
 from bankd.types import NodeId
-
-if TYPE_CHECKING:
-    from bankd.node.driver.node import Node
 
 log = logging.getLogger("bankd.node.progress")
 
 INTERVAL_S: Final = 5.0
-INTERVALS_KEPT: Final = 12  # without a report: then the step was given up
-ENTRIES_MIN: Final = 1000  # a follower that is less behind is not catching up, but busy
+INTERVALS_KEPT: Final = 12  # a step that is not reported for so many intervals was given up
+ENTRIES_MIN: Final = 1000  # a follower that lags less is only busy, and not catching up
 
 
 @attrs.define
 class Step:
-    """It was first and last reported in these intervals."""
+    """The progress of one step. `first` and `last` are the intervals of its first and last report."""
 
     first: int
     last: int
@@ -38,14 +36,14 @@ class Step:
 
 
 class LongSteps:
-    """The steps that are under way, by what they do. Time is counted in calls of `news`, one every INTERVAL_S."""
+    """The steps that are under way, by their description. Time is counted in calls of `news`, one per INTERVAL_S."""
 
     def __init__(self) -> None:
         self._steps: dict[str, Step] = {}
         self._interval = 0
 
     def report(self, what: str, done: int, total: int) -> None:
-        """So much is done (`types.Report`). Any thread may call it."""
+        """Record that `done` of `total` is done (`types.Report`). Any thread may call this."""
         step = self._steps.get(what)
         if done < total:
             first = self._interval if step is None else step.first
@@ -65,7 +63,7 @@ class LongSteps:
 
 @asynccontextmanager
 async def logging_progress(
-    node_id: NodeId, steps: LongSteps, running_node: Callable[[], "Node | None"]
+    node_id: NodeId, steps: LongSteps, running_node: Callable[[], Node | None]
 ) -> AsyncIterator[None]:
     """Log long steps while the block runs."""
     async with trio.open_nursery() as nursery:
@@ -74,7 +72,7 @@ async def logging_progress(
         nursery.cancel_scope.cancel()
 
 
-async def _log(node_id: NodeId, steps: LongSteps, running_node: Callable[[], "Node | None"]) -> None:
+async def _log(node_id: NodeId, steps: LongSteps, running_node: Callable[[], Node | None]) -> None:
     async for _ in periodic(INTERVAL_S):
         node = running_node()
         for what, done, total in () if node is None else steps_of(node):
@@ -86,8 +84,8 @@ async def _log(node_id: NodeId, steps: LongSteps, running_node: Callable[[], "No
             )
 
 
-def steps_of(node: "Node") -> Iterator[tuple[str, int, int]]:
-    """What the replica's state shows: entries that it has to apply, and what it sends as the leader to those who lack much."""
+def steps_of(node: Node) -> Iterator[tuple[str, int, int]]:
+    """Yield the steps that the replica's state shows: applying many entries, and catching up followers."""
     raft, applied_index = node.replica.raft, node.replica.ledger.applied_index
     if raft.commit_index - applied_index >= ENTRIES_MIN:
         yield "log entries applied", applied_index, raft.commit_index

@@ -1,7 +1,10 @@
-"""Say when a node that has started can serve: a leader has confirmed a read, and the node has applied all that was committed by then.
+"""Report when a node that has started is ready to serve.
 
-`/readyz`, `bankctl cluster health` and systemd wait for that, so a rolling restart does not stop the next node too early. Without a leader,
-systemd waits for LEADER_S_MAX at most: `systemctl start` on the first node of a cluster must return before the other nodes are started.
+It is ready when a leader has confirmed a read, and the node has applied all that was committed by then. `/readyz`,
+`bankctl cluster health` and systemd wait for that, so a rolling restart does not stop the next node too early.
+
+Without a leader, systemd waits for LEADER_S_MAX at most: `systemctl start` on the first node of a cluster must return
+before the other nodes are started.
 """
 
 import logging
@@ -20,13 +23,13 @@ from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
 log = logging.getLogger("bankd.node.readiness")
 
-READ_S_MAX: Final = 1.0  # a shutdown waits for it
+READ_S_MAX: Final = 1.0  # the deadline of one read, which a shutdown waits for
 PAUSE_S: Final = 0.05
 LEADER_S_MAX: Final = 10.0  # an election takes 1 to 2 s
 
 
 async def report_readiness(node: Node, service_manager: ServiceManager) -> None:
-    """Set `node.has_caught_up` as soon as it has, and tell systemd and the log."""
+    """Set `node.has_caught_up` as soon as the node is ready, and tell systemd and the log."""
     is_told, alone_until_s = False, trio.current_time() + LEADER_S_MAX
     while not await _can_read(node):
         if node.draining:

@@ -1,6 +1,7 @@
-"""Look once a second at what the node may run out of (supplies.py): warn, refuse writes, and let a node lead that has room.
+"""Check once a second what the node may run out of (admission/supplies.py), and act on it.
 
-A leader that cannot read a history file is treated like one without room if the next entry needs that file: the others have it.
+The node warns, refuses writes, and hands its leadership to a node that has room. A leader that cannot read a history
+file which the next entry needs is treated like one without room, because the others have that file.
 """
 
 import logging
@@ -24,13 +25,14 @@ from bankd.types import NodeId
 log = logging.getLogger("bankd.node.supply_watch")
 
 CHECK_INTERVAL_S: Final = 1.0
-TRANSFER_INTERVAL_S: Final = 10.0  # between transfers for lack of room
+TRANSFER_INTERVAL_S: Final = 10.0  # between two transfers of leadership for lack of room
 
 
 async def watch_supplies(config: Config, environment: Environment, node: Node) -> None:
     """Watch until cancelled.
 
-    A leader that is short, or lacks a history file, transfers its leadership to each of the voters in turn that are not short.
+    A leader that is short, or lacks a history file, transfers its leadership to a voter that is not short. It tries
+    these voters in turn.
 
     Raises:
       DiskFailed: the file system does not say how much is free.
@@ -80,7 +82,7 @@ def _remember(node: Node, supply: Supply) -> None:
 
 
 def _members_short_of(node: Node) -> dict[NodeId, str]:
-    """What each node is short of, as it says itself; without those that have enough."""
+    """Return the supply that each node reports to be short of. Nodes that have enough are left out."""
     said = {node_id: member.claim.short_of for node_id, member in node.mesh.members.items()}
     said[node.identity.node_id] = node.supplies.short_of
     return {node_id: name for node_id, name in said.items() if name in REFUSALS}

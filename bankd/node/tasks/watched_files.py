@@ -1,4 +1,4 @@
-"""Load files again when they change: certificates, and callers."""
+"""Reload the certificate and the file of callers when they change."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -13,16 +13,15 @@ from bankd.process.logging_setup import RateLimitedLog
 
 log = logging.getLogger("bankd.node.watched_files")
 
-CHECK_INTERVAL_S: Final = (
-    2.0  # callers count at the second check after a change, and docs/security.md promises 5 seconds
-)
+# A new file of callers applies at the second check after the change, and the manual promises 5 seconds.
+CHECK_INTERVAL_S: Final = 2.0
 
 
 async def watch_files(refresh: Mapping[str, Callable[[], None]], worker: WorkerThread, reload: AutoResetEvent) -> None:
-    """Until cancelled, call these functions: after `reload` immediately, otherwise every CHECK_INTERVAL_S.
+    """Call the functions in `refresh` every CHECK_INTERVAL_S, and immediately after `reload`, until cancelled.
 
-    Each loads its files again if they have changed. If it fails, the old content stays in use, and the reason is logged under the
-    function's name in `refresh`.
+    Each reloads its files if they have changed. If it fails, the old content stays in use, and the reason is logged
+    with the function's key in `refresh`.
     """
     failures = {name: RateLimitedLog(log, trio.current_time, lines_max=1) for name in refresh}
     while refresh:
