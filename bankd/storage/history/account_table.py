@@ -1,9 +1,9 @@
-"""Make the table by account of a history file: in which of its rows an account took part, and what it held after each.
+"""Build the account table of a history file: the rows in which each account took part, and its balance after each.
+
+numpy builds it in a thread, in about 0.1 s for 262,144 rows, and lets the event loop run meanwhile. format.py defines
+the layout, and reads it without numpy.
 
 Limits: rows and account numbers have 32 bits.
-
-numpy does it in a thread, for 262,144 rows in some 0.1 s, and lets the event loop run meanwhile. `history_format` has the layout, and reads it without
-numpy.
 """
 
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ class EncodedPage:
 
 @attrs.define(eq=False)
 class AccountColumns:
-    """The columns of a file's rows that the table follows from."""
+    """Collects the columns of a file's rows from which the account table is computed."""
 
     _sources: list[bytes] = attrs.field(factory=list)
     _targets: list[bytes] = attrs.field(factory=list)
@@ -47,7 +47,10 @@ class AccountColumns:
         self._statuses.append(rows.statuses)
 
     def pages(self, first_row: int, balances: Balances) -> Iterator[EncodedPage]:
-        """Return the pages of the table of rows from `first_row` on. `balances`: before the first row; afterwards they are those after the last one."""
+        """Return the pages of the table for the collected rows, the first of which is `first_row`.
+
+        `balances` holds the balances before the first row, and is updated in place to those after the last row.
+        """
         accounts, entry_rows, sums = self._entries(first_row)
         if not len(accounts):  # no transfer of the file names an account that exists
             return iter(())
@@ -61,9 +64,10 @@ class AccountColumns:
         return _cut(accounts, entry_rows, held)
 
     def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
-        """Return the account and the row of each entry, in order, and the sum of what all entries up to it have moved.
+        """Return the account and the row of each entry, in the table's order, and the running sum of their amounts.
 
-        A node has the most transfers in memory at this moment. So the arrays are few and narrow: they take some 20 MB at once.
+        At this moment a node has the most transfers in memory. So the arrays are few and narrow:
+        together they take about 20 MB.
         """
         sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
         accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
@@ -72,7 +76,8 @@ class AccountColumns:
         has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
         moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]
         np.negative(moved, out=moved, where=places & 1 == 0)
-        # Sums may pass 64 bits on the way. They wrap around, and the differences are right again.
+        # The running sum may overflow 64 bits. It wraps around, so the differences between its values are
+        # still correct.
         return accounts[places], (places >> 1) + np.uint32(first_row), moved.cumsum(out=moved)
 
 
@@ -86,7 +91,7 @@ def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[A
 
 
 def encode_array(values: npt.NDArray[Any]) -> bytes:
-    """Return the same bytes as `history_columns.encode_numbers`."""
+    """Encode an array to the same bytes as `columns.encode_numbers`."""
     least = values.min()
     head = pack_numbers_head(len(values), int(least), int(values.max()))
     width = head[4]

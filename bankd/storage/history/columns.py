@@ -1,17 +1,19 @@
-"""Columns of numbers, texts and ids as the bytes of a history file, and back. Pure, and without any library: these bytes never change.
+"""Encode and decode the columns of a history file: numbers, texts and ids.
+
+This module does no I/O. It uses no library either, because these bytes must never change.
 
     numbers   u32 how many · u8 bytes of each (0: all are equal) · u64 the least · differences to it
     texts     numbers (bytes of each) · u32 bytes of all · UTF-8
     ids       numbers (places of those that are texts) · these texts · 16 bytes for each other one, a canonical UUID
 
-All numbers are little-endian and not negative. A value can be read without those before it, so one transfer costs no more than
-finding its block.
+All numbers are little-endian and not negative. A value can be read without those before it, so one transfer costs no
+more than finding its block.
 
-`ColumnReader` relies on no length in the bytes. It raises ValueError if they are not such columns: the file has right checksums, so another
-program wrote it wrongly.
+`ColumnReader` trusts no length in the data. It raises ValueError for invalid columns. The checksums were verified
+before, so such an error means that the program that wrote the file has a bug.
 
-Most blocks are read for a single transfer, and have about twenty columns. So a column is made without looking at each of its values, and
-these classes are not frozen: that would double the time to make one.
+Most blocks are read for a single transfer, and have about twenty columns. So a column is decoded lazily, and these
+classes are not frozen, because that would double the time to create one.
 """
 
 import re
@@ -33,7 +35,7 @@ _CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
     2: "H",
     4: "I",
     8: "Q",
-}  # of `array`, by the bytes of a value
+}  # The type codes of `array`, by the size of a value in bytes.
 _UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36
@@ -43,7 +45,7 @@ _DIGITS: Final = tuple(place for place in range(_UUID_LETTERS) if place not in _
 
 @attrs.define(eq=False)
 class Numbers:
-    """A column of numbers. `steps`: what each is above `least`; None: all are equal."""
+    """A column of numbers. `steps` holds each value's difference from `least`, or is None if all values are equal."""
 
     count: int
     least: int
@@ -64,7 +66,7 @@ class Numbers:
     # Single values, without the others
 
     def count_below(self, value: int) -> int:
-        """Return how many values are less than this one. They must be in order."""
+        """Return how many values are less than this one. The column must be sorted."""
         if self.steps is None:
             return self.count if self.least < value else 0
         return bisect_left(self.steps, value - self.least)
@@ -142,7 +144,7 @@ def encode_numbers(values: Sequence[int]) -> bytes:
 
 
 def pack_numbers_head(count: int, least: int, most: int) -> bytes:
-    """Return what is before the differences. Its fifth byte says how many bytes each of them has."""
+    """Encode the head of a column of numbers. Its fifth byte is the size of each difference."""
     span = most - least
     width = 0 if not span else next(width for width in _CODES if not span >> 8 * width)
     return _NUMBERS.pack(count, width, least)
@@ -165,7 +167,10 @@ def encode_ids(ids: Sequence[str]) -> bytes:
 
 
 def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
-    """Return the bytes of ids that are all canonical UUIDs; None: they are not. Takes a fifth of the time of looking at each."""
+    """Return the bytes of the ids if all are canonical UUIDs, and otherwise None.
+
+    This takes a fifth of the time of checking each id separately.
+    """
     if set(map(len, ids)) != {_UUID_LETTERS}:
         return None
     letters = "".join(ids)
@@ -200,7 +205,7 @@ def _swapped(steps: "memoryview[int]") -> "memoryview[int]":
 
 
 class ColumnReader:
-    """Reads columns in the order in which they were joined. None has more than `count_max` values."""
+    """Reads columns in the order in which they were written. A column may have at most `count_max` values."""
 
     def __init__(self, data: bytes, count_max: int) -> None:
         self._data = data
@@ -212,7 +217,7 @@ class ColumnReader:
         if begin > len(self._data):
             raise ValueError(_TOO_SHORT)
         count, width, least = _NUMBERS.unpack_from(self._data, self._at)
-        if count > self._count_max:  # equal ones take no bytes, so their number could be anything
+        if count > self._count_max:  # equal values take no bytes, so the data does not limit their count
             raise ValueError(f"a column of {count} numbers")
         if not width:
             self._at = begin
@@ -231,14 +236,14 @@ class ColumnReader:
         least, steps = column.least, column.steps
         if steps is None:
             values = bytes([least]) * len(column)
-        else:  # what does not fit becomes 0. This takes a fraction of the time of adding to each
+        else:  # values above 255 become 0; `translate` is much faster than adding to each value
             values = steps.tobytes().translate(bytes(range(least, 256)).ljust(256, b"\0"))
         if len(values) != len(column) or 0 in values:
             raise ValueError("numbers that are not from 1 to 255")
         return values
 
     def texts(self) -> Texts:
-        if self._data.startswith(_NO_TEXTS_ENCODED, self._at):  # as most columns of texts
+        if self._data.startswith(_NO_TEXTS_ENCODED, self._at):  # most text columns are empty
             self._at += len(_NO_TEXTS_ENCODED)
             return _NO_TEXTS
         sizes = self.numbers()

@@ -1,7 +1,8 @@
 """Read one history file: single rows, the transfers of an account, or all of it.
 
-Each part is checked when it is read. A wrong checksum is `SnapshotDamaged`, like any other damage of what snapshots consist of. If the bytes cannot be
-read, that is no damage yet, but `HistoryUnreadable`. The directory is kept in memory: 40 KB for 262,144 transfers.
+Each part is checked when it is read. A wrong checksum raises `SnapshotDamaged`, because history files are parts of
+snapshots. A file that merely cannot be read may be intact, and raises `HistoryUnreadable`. The directory is kept in
+memory: 40 KB for 262,144 transfers.
 """
 
 from bisect import bisect_left, bisect_right
@@ -36,7 +37,7 @@ _PIECE_BYTES: Final = 1 << 20
 
 
 class HistoryUnreadable(DiskFailed):
-    """A history file cannot be read. It may be sound: perhaps the process has too many open files."""
+    """A history file cannot be read. It may still be intact: for example, the process may have too many open files."""
 
     def __init__(self, path: Path, why: DiskFailed) -> None:
         super().__init__(str(why))
@@ -48,13 +49,10 @@ class SizedFile(Readable, Protocol):
 
 
 class HistoryReader:
-    """One file. May be used by several threads. Every method that reads raises SnapshotDamaged and HistoryUnreadable."""
+    """Reads one history file. Several threads may use it. Every read may raise SnapshotDamaged or HistoryUnreadable."""
 
     def __init__(self, path: Path, file: SizedFile) -> None:
-        """Read the directory.
-
-        Raises SnapshotDamaged: it is no history file, or its directory is damaged.
-        """
+        """Read the directory. Raises SnapshotDamaged if this is not a history file, or its directory is damaged."""
         self.path = path
         self._file = file
         try:
@@ -94,16 +92,16 @@ class HistoryReader:
         return self._blocks(row, 1, decode_block)[0]
 
     def requests_block(self, row: int) -> RequestsBlock:
-        """The same in a file of requests."""
+        """Return the block of requests that has this row."""
         return self._blocks(row, 1, decode_requests)[0]
 
     def blocks(self) -> Iterator[HistoryBlock]:
-        """Give all blocks of transfers in order."""
+        """Yield all blocks of transfers in order."""
         for row in range(self.first_row, self.end_row, ROWS_MAX):
             yield self.block(row)
 
     def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:
-        """Return up to so many blocks of either kind, from the one that has this row on. They take one read."""
+        """Return up to `count` blocks of either kind with a single read, starting with the block that has this row."""
         if self._directory.kind is RowKind.REQUESTS:
             return self._blocks(row, count, decode_requests)
         return self._blocks(row, count, decode_block)
@@ -124,7 +122,11 @@ class HistoryReader:
         return self._row_in(number, lambda block: block.indexes.count_below(index + 1))
 
     def _row_in(self, number: int, find_run: Callable[[HistoryBlock], int]) -> int:
-        """`number`: of the first block that begins behind what is looked for. So the row is there, or in the block before."""
+        """Return the first row that a search wants.
+
+        `number` is the first block whose first row is wanted. So the result is either that row or a row in the block
+        before, where `find_run` finds it.
+        """
         row = min(self.first_row + number * ROWS_MAX, self.end_row)
         if number:
             block = self.block(row - 1)
@@ -133,7 +135,9 @@ class HistoryReader:
         return row
 
     def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
-        """Yield the rows of an account from `begin` on and before `end`, each with its balance after that."""
+        """Yield each row of an account from `begin` up to but not including `end`, with the account's balance
+        after it.
+        """
         firsts = self._directory.pages
         keys = _Pairs(firsts)
         first = max(bisect_right(keys, (account, begin)) - 1, 0)
@@ -147,7 +151,7 @@ class HistoryReader:
                     yield page.rows[place], page.balances[place]
 
     def content_id(self) -> Iterator[bytes | None]:
-        """Read all bytes, one piece in each step, and give the content id at last."""
+        """Hash the whole file in steps. Yield None after each piece, and the content id at the end."""
         found = content_hash()
         for offset in range(0, self._size, _PIECE_BYTES):
             found.update(self.pread(_PIECE_BYTES, offset))
@@ -162,7 +166,7 @@ class HistoryReader:
             raise HistoryUnreadable(self.path, error) from error
 
     def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
-        """Read parts that follow each other. `decode` gets the bytes and the number of each."""
+        """Read and verify consecutive blocks or pages. `decode` gets the bytes and the number of each."""
         offset, decoded = parts.begins[numbers.start], list[T]()
         joined = self.pread(parts.begins[numbers.stop] - offset, offset)
         for number in numbers:
