@@ -44,12 +44,14 @@ MAY_IMPORT = {
     "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),
     "commandline": VALUES | {"file_errors"},
     "snapshot": VALUES | CORE | {"config", "file_errors", "os_files", "temporary", "wire", "storage"},
+    "driver": VALUES | CORE | {"auth.limits", "wire"},
     "node": VALUES
     | CORE
     | {
         "auth",
         "cluster_view",
         "config",
+        "driver",
         "file_errors",
         "http",
         "process",
@@ -64,7 +66,7 @@ MAY_IMPORT = {
     "grpc_api": VALUES | {"auth", "core.ledger", "grpc_server", "http", "node.io", "pb", "tls", "tracing", "wire"},
     "node.grpc": VALUES
     | CORE
-    | {"client", "config", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
+    | {"client", "config", "driver", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
     "gateway": VALUES
     | {
         "auth",
@@ -100,7 +102,16 @@ MAY_IMPORT = {
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
-    | {"config", "node.peers.address_book", "node.peers.data_loss", "simulator.history", "snapshot", "storage", "wire"},
+    | {
+        "config",
+        "driver",
+        "node.peers.address_book",
+        "node.peers.data_loss",
+        "simulator.history",
+        "snapshot",
+        "storage",
+        "wire",
+    },
     "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
     | {
@@ -145,7 +156,7 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns"}
+    | {"core.columns", "driver"}
     | CORE
 )
 PURE_MODULES = frozenset({

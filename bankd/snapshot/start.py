@@ -374,3 +374,11 @@ def _state(opened: Opened) -> tuple[Ledger, Applied]:
 
 def tick_s(config: Config) -> float:
     return config.raft.heartbeat_s / TICKS_PER_HEARTBEAT
+
+
+def ping_interval_s(config: Config) -> float:
+    return config.raft.election_timeout_s / 2
+
+
+def ping_interval_ticks(config: Config) -> int:
+    return round(ping_interval_s(config) / tick_s(config))

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from bankd.client.core.connection import SILENCE_S_MAX
-from bankd.node.driver.spare_appends import HOLD_S_MAX
+from bankd.driver.spare_appends import HOLD_NS_MAX
 from bankd.node.peers.links import OUTBOX_BYTES_MAX
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.types import LINEARIZABLE
@@ -158,4 +158,4 @@ async def test_a_write_waits_a_moment_for_the_spare_follower_when_the_other_one_
         assert isinstance(await client.move("a", "b", 1), Moved)
         waits_s.append(trio.current_time() - began_s)
         faults.unstall()
-    assert HOLD_S_MAX < max(waits_s) < 2 * HOLD_S_MAX
+    assert HOLD_NS_MAX < max(waits_s) * 1e9 < 2 * HOLD_NS_MAX

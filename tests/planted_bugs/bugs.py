@@ -99,6 +99,16 @@ def _change(hunk):
 
 BUGS = {
     bug.name: bug
-    for name in ("consensus", "replicas", "ledger", "disks", "snapshots", "versions", "whole_programs", "gossip")
+    for name in (
+        "consensus",
+        "replicas",
+        "driver",
+        "ledger",
+        "disks",
+        "snapshots",
+        "versions",
+        "whole_programs",
+        "gossip",
+    )
     for bug in read((HERE / f"{name}.diff").read_text(), LEVEL_OF_FILE.get(name, 1))
 }

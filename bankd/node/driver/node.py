@@ -48,7 +48,6 @@ from bankd.node.driver.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
 from bankd.node.driver.counters import Counters
 from bankd.node.driver.event_log import EventLog, log_start_not_saved
 from bankd.node.driver.loop import ReplicaLoop, monotonic_ns
-from bankd.node.driver.spare_appends import SpareAppends
 from bankd.node.driver.timeline import Timeline
 from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment
@@ -57,14 +56,13 @@ from bankd.node.io.receiver import Receiver
 from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.data_loss import KnownPeers, end_refill
-from bankd.node.peers.forwarding import CallCount
 from bankd.node.peers.links import PeerLink
 from bankd.node.peers.members import Members
 from bankd.process.descriptors import ConnectionLimits
 from bankd.process.heap import freeze_live_objects
 from bankd.snapshot.jobs import JobQueue
 from bankd.snapshot.manager import SnapshotManager
-from bankd.snapshot.start import Opened, tick_s
+from bankd.snapshot.start import Opened, ping_interval_s, ping_interval_ticks
 from bankd.status import MeshStatus, NodeStatus, SecurityStatus, SnapshotPart
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import is_on
@@ -116,7 +114,9 @@ class Node:
         self._event_log = EventLog(self.identity.node_id, self.counters, self.timeline)
         self.spans = _make_spans(self.identity.node_id)  # None while tracing is off
         watch = None if self.spans is None else self.spans.log.watch
-        self.loop = ReplicaLoop(replica, self, wall_ns=environment.wall_ns, watch=watch)
+        self.loop = ReplicaLoop(
+            replica, self, wall_ns=environment.wall_ns, quiet_ticks_max=ping_interval_ticks(config), watch=watch
+        )
         self._init_calls(config.limits)
         self._init_storage(environment, opened, report_progress)
         self._init_network(config, environment, opened, limits, starts_seen)
@@ -158,14 +158,11 @@ class Node:
         known = KnownPeers(opened.peers, starts_seen, log_start_not_saved, lambda peer: self.loop.post(PeerEnded(peer)))
         self.book = book = AddressBook(dict(opened.addresses), known)
         self.receiver = Receiver(environment.poller(), self.submit)
-        ping_interval_s = config.raft.election_timeout_s / 2
-        idle_checks_max = math.ceil(UNANSWERED_PINGS_MAX * ping_interval_s / CHECK_INTERVAL_S)
+        idle_checks_max = math.ceil(UNANSWERED_PINGS_MAX * ping_interval_s(config) / CHECK_INTERVAL_S)
         self.connections = Connections(
             limits, peer_idle_checks_max=idle_checks_max, is_member=lambda peer: peer in book.addresses
         )
-        self._ping_interval_ticks = round(ping_interval_s / tick_s(config))
         self._links_ticked = 0  # how many ticks the links have seen
-        self._forwarded = CallCount()
         make_link = partial(
             PeerLink,
             environment=environment,
@@ -174,8 +171,8 @@ class Node:
             hello=self.hello,
             is_new_single_node=lambda: self.replica.is_new_single_node,
             forwarded_max=config.limits.max_in_flight,
-            forwarded=self._forwarded,
-            ping_interval_ticks=self._ping_interval_ticks,
+            forwarded=self.loop.forwarded,
+            ping_interval_ticks=ping_interval_ticks(config),
             failures={},
         )
         report_version = partial(self.access.set_cluster_version, is_new_cluster=opened.is_empty)
@@ -184,7 +181,6 @@ class Node:
             report_version,
         )  # fmt: skip
         self.links = self.members.links
-        self.spare_appends = SpareAppends(self.replica.raft.is_spare, self.members.send)
 
     # Calls in
 
@@ -211,10 +207,10 @@ class Node:
         return self._change_waits.begin(wait, self.replica.ledger, now_ns)
 
     def tick(self) -> None:
-        """A tick is due (ticks.py): do what depends on the time."""
+        """Do what depends on the time. This is called when a tick is due (bankd/driver/ticks.py)."""
         if due := self._take_waits():
             self.submit([], due)
-        ticks, now_s = self.loop.ticks.count - self._links_ticked, trio.current_time()
+        ticks, now_s = self.loop.turns.ticks.count - self._links_ticked, trio.current_time()
         self._links_ticked += ticks
         for link in self.links.values():
             link.tick(now_s, ticks)
@@ -232,13 +228,8 @@ class Node:
         return self._change_waits.take_due(self.replica.ledger, has_leader, monotonic_ns())
 
     @property
-    def ticks_until_due(self) -> int:
-        """The number of ticks until one does more than count, if nothing else happens before."""
-        if self.draining or self.forwarded_calls or self._change_waits.count:
-            return 1
-        replica = self.replica
-        ticks = replica.raft.ticks_until_heartbeat if replica.leads else replica.ticks_until_due
-        return min(ticks, self._ping_interval_ticks)
+    def needs_every_tick(self) -> bool:
+        return bool(self.draining or self.loop.forwarded.waiting or self._change_waits.count)
 
     def read_snapshot(self, call: PendingCall, asked: ReadSnapshot) -> None:
         """Answer with a part of a snapshot's file, when it is read."""
@@ -263,7 +254,7 @@ class Node:
     # Effects out: the loop's `EffectHandler`
 
     def send(self, messages: Sequence[PeerMessage]) -> None:
-        self.spare_appends.send(messages)
+        self.members.send(messages)
 
     def reply(self, replies: Sequence[Reply]) -> None:
         self.calls_under_way -= len(replies)
@@ -382,11 +373,7 @@ class Node:
     @property
     def waiting_calls(self) -> int:
         """Calls without an answer, including those forwarded to the leader."""
-        return self.calls_under_way + self.forwarded_calls
-
-    @property
-    def forwarded_calls(self) -> int:
-        return self._forwarded.waiting
+        return self.calls_under_way + self.loop.forwarded.waiting
 
 
 def _make_spans(node_id: NodeId) -> "NodeSpans | None":

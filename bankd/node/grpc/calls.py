@@ -27,6 +27,7 @@ from bankd.client.core.call_errors import ErrorFor, closed_error, final_error
 from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
+from bankd.driver.forwarding import CallCount
 from bankd.errors import Refusal
 from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
 from bankd.grpc_api.errors import TOKEN_NEEDED
@@ -38,7 +39,6 @@ from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import STARTING, Health
-from bankd.node.peers.forwarding import CallCount
 from bankd.tracing.setup import is_on
 from bankd.wire.methods import WRITES, Method
 

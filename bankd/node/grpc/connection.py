@@ -12,6 +12,7 @@ import trio
 
 from bankd.core.ledger.bundles import split_refusal
 from bankd.core.replica import refusals
+from bankd.driver.forwarding import CallCount
 from bankd.errors import ProtocolError, Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.driver.node import Node
@@ -19,7 +20,6 @@ from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, make_bun
 from bankd.node.grpc.call import Call
 from bankd.node.io.sender import FrameSender
 from bankd.node.io.transport import Transport
-from bankd.node.peers.forwarding import CallCount
 from bankd.node.tasks.requests import DEADLINE_S_DEFAULT, Connection
 from bankd.wire.frames import REQUEST, RESPONSE, Frame, FrameDecoder, FrameKind
 from bankd.wire.methods import Method

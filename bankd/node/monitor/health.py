@@ -40,7 +40,7 @@ class Health:
         if node is None:
             return ""
         turn_s_max = max(TURN_S_MAX, 2 * self._config.raft.election_timeout_s)
-        if monotonic_ns() - node.loop.last_turn_ns > turn_s_max * 1e9:
+        if monotonic_ns() - node.loop.turns.last_turn_ns > turn_s_max * 1e9:
             return f"the replica has done nothing for {turn_s_max:.0f} s"
         if node.replica.raft.is_disk_stalled(int(WRITE_S_MAX / tick_s(self._config))):
             return f"the disk has not finished a write for {WRITE_S_MAX:.0f} s"

@@ -34,8 +34,6 @@ Limits:
 from collections.abc import Callable
 from typing import Final
 
-from bankd.core.raft.ready import AcknowledgedEntriesLost
-from bankd.core.replica.effects import Effects
 from bankd.core.replica.events import RefillMarkerRemoved
 from bankd.errors import DiskFull, MustRefill, NodeRemoved, Refusal
 from bankd.snapshot.jobs import JobQueue, Work, blocking
@@ -127,19 +125,3 @@ def end_refill(remove_marker: Callable[[], None], post: Callable[[RefillMarkerRe
     """The node has been refilled: remove the marker from its disk, and only then let it vote."""
     yield from blocking(remove_marker)
     post(RefillMarkerRemoved())
-
-
-def find_data_loss(effects: Effects) -> MustRefill | None:
-    """Return why the node must restart as refilling; None: no loss was found. Ask before any other effect of the turn."""
-    if effects.diverged is not None:
-        index = effects.diverged.index
-        return MustRefill(f"the state at index {index} differs from that of most others", state_is_void=True)
-    for event in effects.events:
-        if isinstance(event, AcknowledgedEntriesLost):
-            return MustRefill(
-                f"{event.leader_id} says that this node acknowledged entries up to {event.index}, which are not in its log "
-                "(was the data directory restored from an older copy?)",
-                state_is_void=False,
-                copied=True,
-            )
-    return None

@@ -5,7 +5,7 @@ answers come back on it. The peer's own messages arrive on the connection that t
 
 Rules
 - Raft messages may be lost: while there is no connection they are dropped, and consensus gets one report.
-- A forwarded call may not: it is answered by the leader, or as "unknown" (forwarding.py).
+- A forwarded call may not: it is answered by the leader, or as "unknown" (bankd/driver/forwarding.py).
 - Both share one outbox, of which forwarding gets a part: Raft must not lose its connection to a
   flood of calls. Beyond it, a call is refused before it is sent.
 - A connection whose TLS keys have carried much is replaced once no forwarded call waits on it. Until then it forwards no more.
@@ -25,6 +25,7 @@ from typing import Final
 import trio
 
 from bankd.core.replica import refusals
+from bankd.driver.forwarding import CallCount, ForwardedCalls
 from bankd.errors import HandshakeRefused, ProtocolError, Refusal
 from bankd.node.admission.audit import Note
 from bankd.node.io.environment import Environment
@@ -37,7 +38,7 @@ from bankd.node.io.sockets import is_refused
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import Transport
 from bankd.node.peers.address_book import AddressBook
-from bankd.node.peers.forwarding import CallCount, Caller, ForwardedCall, ForwardedCalls
+from bankd.node.peers.forwarding import Caller, ForwardedCall
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
@@ -99,8 +100,7 @@ class PeerLink:
         self._ping_interval_ticks = ping_interval_ticks
         self._keepalive = Keepalive(ping_interval_ticks=ping_interval_ticks)
         self.sender: FrameSender | None = None  # of the connection, if there is one
-        self._forwarded = ForwardedCalls(forwarded_max, forwarded)
-        self._last_call_id = 0
+        self._forwarded = ForwardedCalls[ForwardedCall](forwarded_max, forwarded)
         self._ping_sent_s = 0.0
         self._address = ""  # dialled last
         self._reached_address = ""  # where the peer answered last
@@ -145,10 +145,10 @@ class PeerLink:
             return refusals.not_leader(self.peer)
         if sender.pending_bytes > FORWARDING_BYTES_MAX:
             return refusals.overloaded()
-        if (refusal := self._forwarded.check(reply_to.caller)) is not None:
-            return refusal
-        self._last_call_id += 1
-        call_id, flags = self._last_call_id, frame.flags | FLAG_HOPPED
+        call = ForwardedCall(reply_to, reply_to.caller, frame.call_id, frame.method, deadline_s, note)
+        call_id, flags = self._forwarded.add(call), frame.flags | FLAG_HOPPED
+        if isinstance(call_id, Refusal):
+            return call_id
         if trace and self.peer_hello is not None and self.peer_hello.features & Feature.TRACE:
             sender.push(encode_frame(FrameKind.TRACE, Method.NONE, call_id, trace))
         if not sender.push(
@@ -156,8 +156,9 @@ class PeerLink:
                 FrameKind.REQUEST, frame.method, call_id, frame.body, flags=flags, deadline_ms=frame.deadline_ms
             )
         ):
+            self._forwarded.take(call_id)
             return refusals.not_leader(self.peer)
-        self._forwarded.add(call_id, ForwardedCall(reply_to, frame.call_id, frame.method, deadline_s, note))
+        reply_to.forwarded_calls += 1
         return None
 
     def tick(self, now_s: float, ticks: int = 1) -> None:
@@ -282,7 +283,7 @@ class PeerLink:
         finally:
             self.sender = None
             self._lost_s = trio.current_time()
-            self._forwarded.answer_all_unknown()
+            self._forwarded.connection_lost()
             self._unreachable(self.peer)
 
     def _take_frames(self, frames: list[Frame]) -> None:
@@ -298,8 +299,9 @@ class PeerLink:
         """Handle one frame. Returns the sender that got an answer, which the caller flushes."""
         if frame.kind is FrameKind.PONG:
             self.rtt_us = int((trio.current_time() - self._ping_sent_s) * 1e6)
-        elif frame.kind in (FrameKind.RESPONSE, FrameKind.ERROR):
-            return self._forwarded.pass_answer(frame)
+        elif frame.kind in (FrameKind.RESPONSE, FrameKind.ERROR) and (call := self._forwarded.take(frame.call_id)):
+            call.pass_answer(frame)
+            return call.reply_to
         return None
 
     def _failed(self, group: BaseExceptionGroup[BaseException]) -> None:

@@ -29,7 +29,7 @@ from bankd.core.replica.events import (
     UpgradeCall,
     WriteCall,
 )
-from bankd.core.versions import Versions
+from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import ProtocolError, Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail, Note
@@ -38,7 +38,6 @@ from bankd.node.driver.node import SHUTTING_DOWN, Node
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.receiver import Reader
 from bankd.node.io.sender import FrameSender
-from bankd.node.peers.links import PeerLink
 from bankd.types import NodeId
 from bankd.wire.frames import FLAG_HOPPED, FLAG_SKIPPED, ITEM, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
@@ -69,9 +68,6 @@ STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_
 NO_ROOM_FOR_REQUEST: Final = attrs.evolve(
     refusals.overloaded(), message="too many large requests are arriving at this node; nothing was written"
 )
-
-# Only the leader answers these, so other nodes forward them. Every node answers the rest.
-LEADER_ONLY: Final = WRITES | {Method.TRANSFER_LEADERSHIP, Method.CHANGE_MEMBERS, Method.UPGRADE_CLUSTER}
 
 
 class Connection:
@@ -233,32 +229,16 @@ class Connection:
         return check_call(rights, frame.method, request.command) or request if isinstance(request, Write) else request
 
     def _forward(self, frame: Frame) -> None:
-        """Forward a call to the leader. A call is forwarded once at most; after that the refusal names the leader to the client."""
-        link = self._node.leader_link
-        if link is None or frame.flags & FLAG_HOPPED:
-            self._refuse(frame, refusals.not_leader(self._node.replica.raft.leader_id))
-            return
-        note = self._follow(frame)
-        trace = b"" if self._spans is None else self._spans.trace
-        refusal = self._check_leader_reads(frame, link) or link.forward(
-            frame, self.sender, trio.current_time() + _deadline_s(frame), note, trace
-        )
+        """Forward a call to the leader, or refuse it if that is not possible."""
+        link, note = self._node.leader_link, self._follow(frame)
+        leader, was_forwarded = None if link is None else link.peer_hello, bool(frame.flags & FLAG_HOPPED)
+        refusal = check_forwarding(self._node.replica, leader, frame.method, frame.body, was_forwarded=was_forwarded)
+        if refusal is None and link is not None:
+            trace = b"" if self._spans is None else self._spans.trace
+            refusal = link.forward(frame, self.sender, trio.current_time() + _deadline_s(frame), note, trace)
+            self._received.unsent[link] = None
         if refusal is not None:
             self._refuse(frame, refusal, note)
-        else:
-            self._received.unsent[link] = None
-
-    def _check_leader_reads(self, frame: Frame, link: PeerLink) -> Refusal | None:
-        """Refuse what a leader with an older program does not know: it would ignore a new field, and answer that all went well."""
-        leader, newest = link.peer_hello, self._node.replica.versions.newest
-        if leader is None or leader.cluster_version_max >= newest:
-            return None
-        if frame.method == Method.UPGRADE_CLUSTER:
-            return refusals.program_too_old([leader.node_id], newest)
-        if frame.method not in WRITES:
-            return None
-        request = decode_request(frame.method, frame.body, Versions(leader.cluster_version_max, newest))
-        return request if isinstance(request, Refusal) else None
 
     def _take_call(self, frame: Frame, decoded: Request | None, places: Places) -> None:
         versions = self._node.replica.versions

@@ -64,7 +64,7 @@ async def run_tasks(
         core.start_soon(node.loop.run)
         core.start_soon(_tick, node, tick_s(config))
         core.start_soon(node.receiver.run)
-        core.start_soon(node.spare_appends.run)
+        core.start_soon(node.loop.release_appends)
         core.start_soon(watch_supplies, config, environment, node)
         core.start_soon(watch_clock, node)
         core.start_soon(acceptor.check_connections)
@@ -95,10 +95,9 @@ async def run_tasks(
 
 async def _tick(node: Node, period_s: float) -> None:
     """Tick until cancelled."""
-    ticks = node.loop.ticks
-    ticks.start(monotonic_ns(), period_s)
+    node.loop.turns.ticks.start(monotonic_ns(), period_s)
     while True:
-        node.counters.event_loop_delay.add(await ticks.wait_due())
+        node.counters.event_loop_delay.add(await node.loop.wait_tick())
         node.tick()
 
 

@@ -70,35 +70,6 @@ class Clock:
         """Convert a duration on this machine's clock into simulated time."""
         return max(1, duration_ns * PPM // (PPM + self._drift_ppm))
 
-
-class Ticks:
-    """The ticks of a process. They are counted when the process needs them, not when they fall.
-
-    Most ticks only increase a counter, and five idle nodes have a hundred of them in a second. So they are handed over in
-    bulk, before the next event.
-    """
-
-    __slots__ = ("_period_ns", "_taken_until_ns")
-
-    def __init__(self, began_ns: int, period_ns: int) -> None:
-        self._taken_until_ns = began_ns
-        self._period_ns = period_ns
-
-    def take(self, now_ns: int) -> int:
-        """The number of ticks since the last call."""
-        fallen = (now_ns - self._taken_until_ns) // self._period_ns
-        if fallen:
-            self._taken_until_ns += fallen * self._period_ns
-        return fallen
-
-    def falls_at(self, number: int) -> int:
-        """When the `number`-th tick falls that was not taken yet, counted from 1."""
-        return self._taken_until_ns + number * self._period_ns
-
-    def restart(self, now_ns: int, should_wake_ns: int) -> None:
-        """The process was suspended until now. The ticks until it should have woken fall now, and the next one a period later. The others are
-        lost (node/driver/ticks.py).
-        """
-        if now_ns >= should_wake_ns + self._period_ns:
-            fallen = (should_wake_ns - self._taken_until_ns) // self._period_ns
-            self._taken_until_ns = now_ns - fallen * self._period_ns
+    def reaches_at_ns(self, monotonic_ns: int) -> int:
+        """Return the first simulated time at which the monotonic clock shows at least `monotonic_ns`."""
+        return -(-monotonic_ns * PPM // (PPM + self._drift_ppm))

@@ -27,8 +27,9 @@ from bankd.simulator.world.faults import Faults
 from bankd.simulator.world.judges import Judges, Violation
 from bankd.simulator.world.judges.progress import HEARTBEATS_PER_CHUNK
 from bankd.simulator.world.machine import Machine
-from bankd.simulator.world.network import Network, address_of
+from bankd.simulator.world.network import Network
 from bankd.simulator.world.operators import VersionOperator
+from bankd.simulator.world.peers import address_of
 from bankd.simulator.world.plans.plan import NodeTraits, Operation, Plan, Request
 from bankd.simulator.world.random import Stream
 from bankd.simulator.world.requests import HistoryRecorder

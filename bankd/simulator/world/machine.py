@@ -36,7 +36,7 @@ from bankd.simulator.world.peers import Peers
 from bankd.simulator.world.plans.plan import DiskOdds, Limits, NodeTraits
 from bankd.simulator.world.process import Process
 from bankd.simulator.world.random import Stream
-from bankd.snapshot.start import Admission, cluster_id_of, make_replica, open_disk, raft_options, tick_s
+from bankd.snapshot.start import Admission, cluster_id_of, make_replica, open_disk, raft_options
 from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Feature, Hello
@@ -76,12 +76,10 @@ class Machine:
         self.clock = Clock(traits)
         self.disk = SimDisk(Stream(seed, f"disk {self.name}"), odds)
         self.turn_ns = traits.turn_ns
-        self.tick_ns = self.clock.in_world_ns(round(tick_s(config) * 1e9))
-        self.quiet_ticks_max = round(config.raft.election_timeout_s / 2 / tick_s(config))  # a node wakes for its pings
         self.process: Process | None = None
         self._is_upgraded = is_upgraded
-        self._config = config
-        self._limits = limits
+        self.config = config
+        self.limits = limits
         self._context = context
         self._random = Stream(seed, f"elections {self.name}")
         self._new_u64 = Stream(seed, f"ids {self.name}").u64
@@ -134,7 +132,7 @@ class Machine:
 
     def receive_refusal(self, by: NodeId, refusal: Refusal, ours: Hello) -> None:
         if self.process is not None:
-            self._later(self.process, 0, self.process.peers.handle_refusal, by, refusal, ours)
+            self.later(self.process, 0, self.process.peers.handle_refusal, by, refusal, ours)
 
     def take_call(self, call: ClientCall) -> None:
         if self.process is None:
@@ -146,10 +144,12 @@ class Machine:
         if self.process is not None:
             self._enter(self.process, self.process.receive, event)
 
-    def _later(self, process: Process, delay_ns: int, action: Action, *arguments: object) -> None:
+    def later(self, process: Process, delay_ns: int, action: Action, *arguments: object) -> None:
+        """Call `action` after a delay, unless the process has ended by then."""
         self._context.queue.after(delay_ns, self._enter, process, action, *arguments)
 
-    def _disk_later(self, process: Process, delay_ns: int, action: Action) -> None:
+    def disk_later(self, process: Process, delay_ns: int, action: Action) -> None:
+        """Call `action` when a disk operation that takes `delay_ns` is complete. A hung disk delays that."""
         self._operations += 1
         self._in_progress[self._operations] = process, action
         self._context.queue.after(delay_ns, self._complete, self._operations)
@@ -200,17 +200,15 @@ class Machine:
         if loss is None:
             self._believed_starts = {}
         boots_seen = max(self._believed_starts.values(), default=0)
-        opened = open_disk(
-            self._config, self.disk, self._new_u64, loss, boots_seen, self._admission(), self.version_max
-        )
+        opened = open_disk(self.config, self.disk, self._new_u64, loss, boots_seen, self._admission(), self.version_max)
         self.disk.take_elapsed()
-        limits = self._limits
+        limits = self.limits
         replica = make_replica(
-            self._config,
+            self.config,
             opened,
             self._random,
             options=attrs.evolve(
-                raft_options(self._config),
+                raft_options(self.config),
                 append_bytes_max=limits.append_bytes_max,
                 inflight_messages_max=limits.inflight_messages_max,
                 inflight_bytes_max=limits.inflight_bytes_max,
@@ -221,17 +219,7 @@ class Machine:
             snapshot_rows=limits.snapshot_rows,
         )
         found = startup_state_of(opened, self.disk)
-        self.process = Process(
-            self,
-            self._context,
-            opened,
-            replica,
-            self._later,
-            self._disk_later,
-            limits.snapshot_chunk_bytes,
-            limits.history_file_rows,
-            self._believed_starts,
-        )
+        self.process = Process(self, self._context, opened, replica, self._believed_starts)
         for watcher in self._context.watchers:
             watcher.process_started(self._context.queue.now_ns, self.name, replica, found)
         self._context.network.connect_all(self.name)
@@ -239,7 +227,7 @@ class Machine:
 
     def _admission(self) -> Admission | None:
         """What a node that joins learns from a member, and the id of the data directory that the node would make."""
-        cluster = self._config.cluster
+        cluster = self.config.cluster
         if not cluster.join:
             return None
         founders = [NodeId(address.partition(":")[0]) for address in cluster.join]

@@ -16,14 +16,16 @@ in `client`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import attrs
 
 from bankd.core.replica.effects import Result
 from bankd.core.replica.events import PeerMessage
+from bankd.errors import Refusal
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
+from bankd.simulator.world.peers import Peers
 from bankd.simulator.world.plans.plan import Link as LinkName
 from bankd.simulator.world.plans.plan import NetworkOdds, Storm
 from bankd.simulator.world.random import Stream
@@ -32,10 +34,6 @@ from bankd.wire.hello import Hello
 from bankd.wire.methods import Method
 from bankd.wire.raft_codec import decode_message, encode_message
 
-if TYPE_CHECKING:
-    from bankd.simulator.world.machine import Machine
-
-PORT: Final = 7401
 IN_TRANSIT_MAX: Final = 1_000
 
 Action = Callable[..., None]
@@ -52,8 +50,16 @@ class ClientCall:
     forwarded: bool = False
 
 
-def address_of(node: NodeId) -> str:
-    return f"{node}:{PORT}"
+class Endpoint(Protocol):
+    """A machine, as the network sees it."""
+
+    @property
+    def peers(self) -> Peers: ...
+    def receive(self, message: PeerMessage) -> None: ...
+    def receive_refusal(self, by: NodeId, refusal: Refusal, ours: Hello) -> None: ...
+    def take_call(self, call: ClientCall) -> None: ...
+    def check_peer(self, peer: NodeId) -> None: ...
+    def lose_peer(self, peer: NodeId) -> None: ...
 
 
 def typical_delay_ns(odds: NetworkOdds, stream: Stream) -> int:
@@ -87,7 +93,7 @@ class Network:
     def __init__(self, nodes: Sequence[NodeId], odds: NetworkOdds, seed: int, queue: EventQueue) -> None:
         self._queue = queue
         self._encoded = odds.encoded
-        self._endpoints: dict[NodeId, Machine] = {}
+        self._endpoints: dict[NodeId, Endpoint] = {}
         self._running: dict[NodeId, None] = {}  # in the order of their starts
         self._without_power: set[NodeId] = set()  # since their processes ended
         self._links = {
@@ -95,7 +101,7 @@ class Network:
             for sender in nodes
         }
 
-    def attach(self, node: NodeId, endpoint: "Machine") -> None:
+    def attach(self, node: NodeId, endpoint: Endpoint) -> None:
         self._endpoints[node] = endpoint
 
     # Connections

@@ -12,7 +12,7 @@ from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.machine import Machine
-from bankd.simulator.world.network import address_of
+from bankd.simulator.world.peers import address_of
 from bankd.simulator.world.plans.plan import AddNode, MemberChange, RemoveNode, ReplaceNode
 from bankd.status import ClusterVersion, MembershipReport, Newcomer
 from bankd.types import NodeId

@@ -1,15 +1,21 @@
 """How a simulated process chooses its peers, with the product's own address book and handshake (node/tasks/acceptor.py, links.py)."""
 
 from collections.abc import Callable, Collection
+from typing import Final
 
 from bankd.core.replica.core import Replica
 from bankd.errors import Refusal
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.data_loss import KnownPeers
-from bankd.simulator.world.network import address_of
 from bankd.snapshot.start import Opened
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import NO_FEATURES, PROGRAM_TOO_OLD, Feature, Hello, PeerRole, check_program
+
+PORT: Final = 7401
+
+
+def address_of(node: NodeId) -> str:
+    return f"{node}:{PORT}"
 
 
 class Peers:

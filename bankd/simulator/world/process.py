@@ -1,31 +1,30 @@
-"""One process of a simulated node. It drives a replica as `bankd/node/driver/loop.py` does (docs/overview.md).
+"""One process of a simulated node. It runs the product's own turns, ticks and forwarding (`bankd/driver`).
 
-A turn steps all waiting events, asks the replica once for its effects, and carries them out. Messages that depend on a write
-are sent when it is durable. A completed write takes a turn only if Raft asks for it. Turns take no time, but an event may
-wait for others (`turn_ns`).
-
-Ticks that only increase a counter are handed over in bulk before the next event (`clocks.Ticks`). A timer wakes the process
-for the others. So the replica sees every tick, in order.
+This module gives them what trio, sockets and threads give them in a real node: timers, a network and a disk. A turn
+takes no simulated time, but an event may wait for others, which then join its turn (`NodeTraits.turn_ns`).
 """
 
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final, Protocol
 
 import attrs
 
+from bankd.config import Config
 from bankd.core.raft.messages import Message
 from bankd.core.raft.ready import ConfigurationChanged, Refilled, Removed, Role, RoleChanged
-from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
-from bankd.core.replica.effects import Effects, Result
+from bankd.core.replica.effects import Effects, ReplicaEvent, Reply, Result
 from bankd.core.replica.events import (
-    TICKED,
     Call,
     Calls,
     ChangeCall,
     Event,
     PeerEnded,
+    PeerMessage,
+    PeerUnreachable,
     Persisted,
     ReadCall,
     TransferLeadershipCall,
@@ -33,29 +32,47 @@ from bankd.core.replica.events import (
     WriteCall,
 )
 from bankd.core.versions import HISTORY_SINCE
-from bankd.errors import DiskFull, NodeRemoved, Refusal
-from bankd.node.peers.data_loss import end_refill, find_data_loss
-from bankd.simulator.world.clocks import Ticks
+from bankd.driver.forwarding import LEADER_ONLY, CallCount, ForwardedCalls, check_forwarding
+from bankd.driver.ticks import NEVER_NS
+from bankd.driver.turns import Turns
+from bankd.errors import NodeRemoved, Refusal
+from bankd.node.peers.data_loss import end_refill
+from bankd.simulator.world.clocks import Clock
 from bankd.simulator.world.context import Context
+from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.disk_work import LogWriter, run_jobs
 from bankd.simulator.world.network import ClientCall
 from bankd.simulator.world.peers import Peers
+from bankd.simulator.world.plans.plan import Limits
 from bankd.snapshot.jobs import JobQueue, SnapshotEvent
 from bankd.snapshot.manager import SnapshotManager
-from bankd.snapshot.start import Opened
+from bankd.snapshot.start import Opened, ping_interval_ticks, tick_s
 from bankd.status import Newcomer
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.types import LogIndex, NodeId
-from bankd.wire.methods import WRITES
 from bankd.wire.requests import Read, Write, decode_request
 
-if TYPE_CHECKING:
-    from bankd.simulator.world.machine import Machine
+MORE_NS: Final = 1_000_000  # If a turn leaves work, the next one follows after this time.
+HISTORY_CHECK_NS: Final = 500_000_000  # The process reads one whole history file in this time, to find damage.
+CALLER: Final = "clients"  # All clients count as one caller, like the clients of one gateway.
 
-NEVER_NS: Final = 2**62
-MORE_NS: Final = 1_000_000  # until the next turn, if one leaves work
-HISTORY_CHECK_NS: Final = 500_000_000  # between two history files that are read as a whole
+
+class Host(Protocol):
+    """A machine, as its process sees it."""
+
+    name: NodeId
+    config: Config
+    limits: Limits
+    clock: Clock
+    disk: SimDisk
+    turn_ns: int
+
+    @property
+    def tells_clock(self) -> bool: ...
+    def later(self, process: "Process", delay_ns: int, action: Callable[..., None], *arguments: object) -> None: ...
+    def disk_later(self, process: "Process", delay_ns: int, action: Callable[..., None]) -> None: ...
+    def delete_files(self, paths: Iterable[Path]) -> None: ...
 
 
 @attrs.frozen(eq=False)
@@ -65,20 +82,23 @@ class ReplyTo:
     answer: Callable[[Result], None]
 
 
+@attrs.frozen
+class ForwardedCall:
+    method: int
+    deadline_s: float
+    answer: Callable[[Result], None]
+    caller: str = CALLER
+
+    def refuse(self, refusal: Refusal) -> None:
+        self.answer(refusal)
+
+
 class Process:
+    """It is both the `Driver` and the `EffectHandler` of its turns."""
+
     def __init__(
-        self,
-        machine: "Machine",
-        context: Context,
-        opened: Opened,
-        replica: Replica,
-        later: Callable[..., None],
-        disk_later: Callable[..., None],
-        snapshot_chunk_bytes: int,
-        history_file_rows: int,
-        believed_starts: dict[NodeId, int],
+        self, machine: Host, context: Context, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int]
     ) -> None:
-        """`later` and `disk_later` call something in this process after a delay, unless the process has ended by then."""
         self.replica = replica
 
         def ended(peer: NodeId) -> None:
@@ -87,30 +107,42 @@ class Process:
         self.peers = Peers(machine.name, opened, replica, believed_starts, ended, tells_clock=machine.tells_clock)
         self._machine = machine
         self._context = context
-        self._later = partial(later, self)
-        self._writer = LogWriter(opened.wal, machine.disk, partial(disk_later, self), self._write_completed)
+        self._later = partial(machine.later, self)
+        disk_later = partial(machine.disk_later, self)
+        self._writer = LogWriter(opened.wal, machine.disk, disk_later, self._write_completed)
         self.manager = SnapshotManager(
             opened.store,
             opened.identity.cluster_id,
             opened.wal.prune,
-            self._take_job_event,
+            self._post,
             self._take_snapshot_event,
-            sent_bytes=snapshot_chunk_bytes,
-            file_rows=history_file_rows,
+            sent_bytes=machine.limits.snapshot_chunk_bytes,
+            file_rows=machine.limits.history_file_rows,
             indexer=opened.indexer,
         )
         self._history = opened.data_dir.path / HISTORY
         self._refill_jobs = JobQueue(jobs_max=1)
         self._remove_refill_marker = partial(remove_marker, machine.disk, opened.data_dir.path)
         for jobs in (*self.manager.job_queues, self._refill_jobs, self.peers.known.jobs):
-            run_jobs(jobs, machine.disk, partial(disk_later, self))
-        self._ticks = Ticks(context.queue.now_ns, machine.tick_ns)
-        self._wakes_ns = NEVER_NS
-        self._events: list[Event] = []
-        self._stepped: list[Event] = []  # since the replica returned its last effects
+            run_jobs(jobs, machine.disk, disk_later)
+        self._forwarded_count = CallCount()
+        self._forwarded = defaultdict[NodeId, ForwardedCalls[ForwardedCall]](
+            partial(ForwardedCalls, machine.config.limits.max_in_flight, self._forwarded_count)
+        )
+        self._persisted: list[Event] = []  # The watchers see these events with the next turn.
         self._turn_is_due = False
+        self._releases_ns = NEVER_NS
+        self._turns = Turns(
+            replica, self, self, now_ns=self._now_ns, quiet_ticks_max=ping_interval_ticks(machine.config)
+        )
+        self._turns.ticks.start(self._now_ns, tick_s(machine.config))
         if replica.ledger.filed is not None or replica.versions.newest >= HISTORY_SINCE:
             self._later(HISTORY_CHECK_NS, self._check_history)
+
+    @property
+    def _now_ns(self) -> int:
+        """The time on this machine's monotonic clock."""
+        return self._machine.clock.monotonic_ns(self._context.queue.now_ns)
 
     def _take_snapshot_event(self, happening: SnapshotEvent, index: LogIndex, words: str) -> None:
         if happening is SnapshotEvent.HISTORY_DAMAGED:
@@ -127,25 +159,24 @@ class Process:
     # Events and calls
 
     def receive(self, event: Event) -> None:
-        """Step an event: in the turn that is due, or immediately, or with all that follow within `turn_ns`."""
-        self._events.append(event)
-        if self._turn_is_due:
-            return
-        if self._machine.turn_ns:
-            self._turn_later(self._machine.turn_ns)
+        """Take an event from the network. Its turn is taken immediately, unless events wait for others on this machine."""
+        if isinstance(event, PeerUnreachable):
+            self._forwarded[event.peer].connection_lost()
+        if self._turn_is_due or self._machine.turn_ns:
+            self._post(event)
         else:
-            self.turn()
+            self._turns.events.append(event)
+            self._turn()
 
-    def _take_job_event(self, event: Event) -> None:
-        """The log may be full in the turn that follows. That must not reach the job, which would blame its own file."""
-        try:
-            self.receive(event)
-        except DiskFull as full:
-            self._later(0, _raise, full)
+    def _post(self, event: Event) -> None:
+        """Leave an event for a later turn. Jobs report this way, so that no turn runs inside a job or another turn."""
+        self._turns.events.append(event)
+        if not self._turn_is_due:
+            self._turn_later(self._machine.turn_ns)
 
     def take_call(self, call: ClientCall) -> None:
-        """Handle a client's call: the leader handles writes, and each node the rest."""
-        if call.method in WRITES and not self.replica.leads:
+        """Handle a client's call, or forward it if only the leader can."""
+        if call.method in LEADER_ONLY and not self.replica.leads:
             self._forward(call)
             return
         versions = self.replica.versions
@@ -162,15 +193,24 @@ class Process:
                 raise AssertionError(f"no client sends {request!r}")
 
     def _forward(self, call: ClientCall) -> None:
-        leader_id = self.replica.raft.leader_id
-        if leader_id is None or call.forwarded:
-            call.answer(refusals.not_leader(leader_id))
+        network, name, leader_id = self._context.network, self._machine.name, self.replica.raft.leader_id
+        leader = None if leader_id is None else network.acceptor_hello(name, leader_id)
+        refusal = check_forwarding(self.replica, leader, call.method, call.body, was_forwarded=call.forwarded)
+        if refusal is not None:
+            call.answer(refusal)
             return
-        back = partial(self._context.network.carry, leader_id, self._machine.name, self._return_answer, call)
-        self._context.network.forward(self._machine.name, leader_id, attrs.evolve(call, forwarded=True, answer=back))
+        assert leader_id is not None, "a call is forwarded only to a known leader"
+        calls = self._forwarded[leader_id]
+        call_id = calls.add(ForwardedCall(call.method, self._deadline_ns(call.timeout_ns) / 1e9, call.answer))
+        if isinstance(call_id, Refusal):
+            call.answer(call_id)
+            return
+        back = partial(network.carry, leader_id, name, self._later, 0, self._pass_answer, leader_id, call_id)
+        network.forward(name, leader_id, attrs.evolve(call, forwarded=True, answer=back))
 
-    def _return_answer(self, call: ClientCall, result: Result) -> None:
-        self._later(0, call.answer, result)
+    def _pass_answer(self, leader_id: NodeId, call_id: int, result: Result) -> None:
+        if (call := self._forwarded[leader_id].take(call_id)) is not None:
+            call.answer(result)
 
     def transfer_leadership(self, target: NodeId, for_ns: int) -> None:
         self._take(TransferLeadershipCall(ReplyTo(lambda result: None), target, self._deadline_ns(for_ns)))
@@ -190,112 +230,95 @@ class Process:
         self.receive(Calls((call,)))
 
     def _deadline_ns(self, for_ns: int) -> int:
-        return self._machine.clock.monotonic_ns(self._context.queue.now_ns) + for_ns
+        return self._now_ns + for_ns
 
-    # Turns
+    # When turns are taken
 
-    def turn(self) -> None:
-        context, replica, clock = self._context, self.replica, self._machine.clock
-        now_ns = context.queue.now_ns
+    def _turn(self) -> None:
         self._turn_is_due = False
-        self._pass_ticks(now_ns)
-        events, self._events = self._events, []
-        monotonic_ns = clock.monotonic_ns(now_ns)
-        for event in events:
-            replica.step(event, monotonic_ns)
-        stepped, self._stepped = self._stepped + events, []
-        effects = replica.ready(clock.wall_ns(now_ns), monotonic_ns)
-        loss = find_data_loss(effects)
-        for watcher in context.watchers:
-            watcher.turned(now_ns, self._machine.name, replica, stepped, effects)
-        if loss is not None:
-            if effects.diverged is not None:
-                self._answer(effects)
-            raise loss
-        self._carry_out(effects)
-        self._set_timer()
+        if self._turns.take(self._now_ns):
+            self._turn_later(MORE_NS)
 
-    def _answer(self, effects: Effects) -> None:
-        for reply in effects.replies:
-            assert isinstance(reply.reply_to, ReplyTo), f"an answer for {reply.reply_to!r}"
-            reply.reply_to.answer(reply.result)
+    def _turn_later(self, delay_ns: int) -> None:
+        self._turn_is_due = True
+        self._later(delay_ns, self._turn)
 
-    def _carry_out(self, effects: Effects) -> None:
-        for message in effects.send_now:
+    def resume(self) -> None:
+        """Continue after a suspension. All waiting events join one turn, and timers that have ended fire now."""
+        self._turn_later(0)
+        if self._releases_ns <= self._now_ns:
+            self._release_appends(self._releases_ns)
+
+    def _write_completed(self, write_seq: int, messages: list[Message]) -> None:
+        for watcher in self._context.watchers:
+            watcher.durable(self._context.queue.now_ns, self._machine.name, write_seq)
+        self._persisted.append(Persisted(write_seq))
+        if self._turns.durable(write_seq, messages):
+            self._turn_later(0)
+
+    def _set_timer(self, at_ns: int, action: Callable[[int], None]) -> None:
+        """Call `action` with `at_ns` when this machine's clock shows that time. A timer cannot be cancelled."""
+        self._later(max(0, self._machine.clock.reaches_at_ns(at_ns) - self._context.queue.now_ns), action, at_ns)
+
+    def _tick(self, at_ns: int) -> None:
+        if at_ns == self._turns.ticks.wakes_ns:  # Otherwise another timer has replaced this one.
+            for calls in self._forwarded.values():
+                calls.expire(self._now_ns / 1e9)
+            if not self._turn_is_due:
+                self._turn()
+
+    def _release_appends(self, at_ns: int) -> None:
+        if at_ns == self._releases_ns:
+            self._releases_ns = NEVER_NS
+            self._turns.spare_appends.release()
+
+    # `Turns` calls the following methods.
+
+    def ready(self, stepped: Sequence[Event], now_ns: int) -> Effects:
+        world_ns = self._context.queue.now_ns
+        effects = self.replica.ready(self._machine.clock.wall_ns(world_ns), now_ns)
+        events, self._persisted = [*self._persisted, *stepped], []
+        for watcher in self._context.watchers:
+            watcher.turned(world_ns, self._machine.name, self.replica, events, effects)
+        return effects
+
+    def write(self, effects: Effects) -> None:
+        for persist in effects.persists:
+            self._writer.submit(persist)
+
+    def tick_at(self, at_ns: int) -> None:
+        self._set_timer(at_ns, self._tick)
+
+    def release_appends_at(self, at_ns: int) -> None:
+        self._releases_ns = at_ns
+        if at_ns != NEVER_NS:
+            self._set_timer(at_ns, self._release_appends)
+
+    def send(self, messages: Sequence[PeerMessage]) -> None:
+        for message in messages:
             self._context.network.send(message)
-        self._answer(effects)
-        for event in effects.events:
+
+    def reply(self, replies: Sequence[Reply]) -> None:
+        for reply_to, result in replies:
+            assert isinstance(reply_to, ReplyTo), f"an answer for {reply_to!r}"
+            reply_to.answer(result)
+
+    def observe(self, events: Sequence[ReplicaEvent]) -> None:
+        for event in events:
             if isinstance(event, RoleChanged) and event.role is Role.LEADER:
                 self._context.elections += 1
             elif isinstance(event, Refilled):
-                self._refill_jobs.put(partial(end_refill, self._remove_refill_marker, self._take_job_event))
+                self._refill_jobs.put(partial(end_refill, self._remove_refill_marker, self._post))
             elif isinstance(event, ConfigurationChanged):
                 self._context.cluster_version = max(self._context.cluster_version, event.configuration.version)
                 self.peers.follow_members()
                 self._context.network.members_changed(self._machine.name)
             elif isinstance(event, Removed):
                 raise NodeRemoved(event.sender, str(event.index))
-        for persist in effects.persists:
-            self._writer.submit(persist)
+
+    def keep(self, effects: Effects) -> None:
         self.manager.handle_effects(effects)
-        if effects.more:
-            self._turn_later(MORE_NS)
 
-    def _write_completed(self, write_seq: int, messages: list[Message]) -> None:
-        context = self._context
-        now_ns = context.queue.now_ns
-        for watcher in context.watchers:
-            watcher.durable(now_ns, self._machine.name, write_seq)
-        for message in messages:
-            context.network.send(message)
-        self._stepped.append(Persisted(write_seq))
-        if self.replica.raft.persisted(write_seq):
-            self._turn_later(0)
-
-    def _turn_later(self, delay_ns: int) -> None:
-        self._turn_is_due = True
-        self._later(delay_ns, self.turn)
-
-    # Ticks
-
-    def _pass_ticks(self, now_ns: int) -> None:
-        """Hand over the ticks that have fallen."""
-        replica = self.replica
-        left = self._ticks.take(now_ns)
-        while left:
-            quiet = min(left, replica.ticks_until_due - 1)
-            if quiet:
-                replica.advance_ticks(quiet)
-            else:
-                replica.step(TICKED, self._machine.clock.monotonic_ns(now_ns))
-                self._stepped.append(TICKED)
-            left -= quiet or 1
-
-    def resume(self) -> None:
-        """The process was suspended until now. All waiting events join its turn."""
-        should_wake_ns = min(self._wakes_ns, self._ticks.falls_at(self._machine.quiet_ticks_max))
-        self._ticks.restart(self._context.queue.now_ns, should_wake_ns)
-        self._wakes_ns = NEVER_NS
-        self._turn_later(0)
-
-    def _set_timer(self) -> None:
-        """Take a turn when the next tick is due that does more than count."""
-        if self._wakes_ns <= self._ticks.falls_at(1):
-            return
-        due_ns = self._ticks.falls_at(self.replica.ticks_until_due)
-        if due_ns < self._wakes_ns:
-            self._wakes_ns = due_ns
-            self._later(due_ns - self._context.queue.now_ns, self._wake, due_ns)
-
-    def _wake(self, due_ns: int) -> None:
-        if due_ns != self._wakes_ns:
-            return  # an earlier timer replaced this one
-        self._wakes_ns = NEVER_NS
-        if self._ticks.falls_at(self.replica.ticks_until_due) <= self._context.queue.now_ns:
-            self.turn()
-        else:
-            self._set_timer()
-
-
-def _raise(error: Exception) -> None:
-    raise error
+    @property
+    def needs_every_tick(self) -> bool:
+        return self._forwarded_count.waiting > 0

@@ -5,7 +5,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from bankd.core.replica.events import TICKED, Calls, DigestCall, Persisted, WriteCall
 from bankd.errors import DiskFailed
-from bankd.node.driver.loop import SYNC_S_MAX_ALONE, SYNC_S_MAX_BUSY, ReplicaLoop
+from bankd.node.driver.loop import SYNC_S_MAX_ALONE, SYNC_S_MAX_BUSY, ReplicaLoop, monotonic_ns
 from tests.core.replica.group import ELECTION_TICKS, Group, create, raw_of
 
 CALL = Calls((DigestCall("caller", 0, deadline_ns=2**62),))  # answered in the very turn that takes it
@@ -19,7 +19,7 @@ class Nowhere:
         self.breaks_on = breaks_on
         self.replies = []
         self.sends = 0
-        self.forwarded_calls = 0
+        self.needs_every_tick = False
 
     def watch(self, events, effects):
         assert self.breaks_on != "durable" or not isinstance(events[0], Persisted), "planted"
@@ -70,7 +70,7 @@ class Quick:
 
 def make(outside, *, on_the_spot=True, fails=False, watch=None):
     name = "n1"
-    loop = ReplicaLoop(Group([name]).replicas[name], outside, wall_ns=lambda: 1, watch=watch)
+    loop = ReplicaLoop(Group([name]).replicas[name], outside, wall_ns=lambda: 1, quiet_ticks_max=10, watch=watch)
     committers = []
 
     def commit(on_durable, on_failed):
@@ -122,7 +122,7 @@ async def test_calls_that_are_answered_or_forwarded_count_when_a_sync_is_chosen(
     write = [WriteCall(name, create(name), raw_of(create(name)), deadline_ns=2**62) for name in ("a", "b")]
     loop.post_now([CALL, Calls(write[:1])])
     assert committer.waits_s_max[-1] == SYNC_S_MAX_BUSY
-    outside.forwarded_calls = 1
+    loop.forwarded.waiting = 1
     loop.post_now([Calls(write[1:])])
     assert committer.waits_s_max[-1] == SYNC_S_MAX_BUSY
 
@@ -136,3 +136,34 @@ async def test_write_that_completes_after_the_failure_lets_nothing_leave():
     committer.complete(1000)
     await wait_all_tasks_blocked()
     assert outside.sends == before
+
+
+async def test_node_sleeps_until_the_tick_that_is_due(autojump_clock):
+    loop, _ = make(Nowhere())
+    ticks = loop.turns.ticks
+    ticks.start(monotonic_ns(), 0.05)
+    ticks.take(ticks.next_ns)
+    ticks.set_timer(4)
+    assert await loop.wait_tick() < 0.001
+    assert ticks.take(monotonic_ns()) == 4
+
+
+async def test_node_wakes_for_each_tick_although_an_event_counts_it_first(mock_clock, nursery):
+    loop, _ = make(Nowhere())
+    ticks = loop.turns.ticks
+    ticks.start(monotonic_ns(), 0.05)
+    late_s = []
+
+    async def wake():
+        while True:
+            late_s.append(await loop.wait_tick())
+
+    nursery.start_soon(wake)
+    for _ in range(3):
+        await wait_all_tasks_blocked()
+        mock_clock.jump(0.06)  # Another task runs in this time.
+        ticks.take(monotonic_ns())
+        ticks.set_timer(1)
+    await wait_all_tasks_blocked()
+    assert len(late_s) == 3
+    assert min(late_s) > 0

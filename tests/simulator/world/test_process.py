@@ -3,21 +3,7 @@
 import pytest
 
 from bankd.core.raft.core import Raft
-from bankd.node.driver import ticks
-from bankd.simulator.world.clocks import Ticks
-from tests.simulator.world.clusters import MS, noted, plan
-
-
-@pytest.mark.parametrize("until_ms", [80, 120, 249, 251, 299, 300, 5000])
-def test_suspended_process_counts_the_ticks_that_a_node_counts(until_ms: int) -> None:
-    node = ticks.Ticks()
-    node.start(0, 0.05)
-    node.take(50 * MS)
-    node.set_timer(4)
-    simulated = Ticks(50 * MS, 50 * MS)
-    simulated.restart(until_ms * MS, node.wakes_ns)
-    assert simulated.take(until_ms * MS) == (node.take(until_ms * MS) if until_ms >= 100 else 0)
-    assert simulated.falls_at(1) == node.next_ns
+from tests.simulator.world.clusters import noted, plan
 
 
 @pytest.mark.parametrize("asks", [True, False])

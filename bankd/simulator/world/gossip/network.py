@@ -9,11 +9,11 @@ A link leads from a member to an address. It is made when it is first used, beca
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import attrs
 
-from bankd.core.gossip.messages import Envelope, PushPull
+from bankd.core.gossip.messages import Envelope, GossipMessage, PushPull
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.gossip.plan import BrokenLinks, Odds, OneWay, Split
 from bankd.simulator.world.links import Path
@@ -22,13 +22,18 @@ from bankd.simulator.world.random import Stream
 from bankd.types import NodeId
 from bankd.wire.gossip_codec import decode_gossip_message, encode_gossip_message
 
-if TYPE_CHECKING:
-    from bankd.simulator.world.gossip.host import Host
-
 REMEMBERED_MAX: Final = 5_000  # messages that can be replayed
 
 
 IsLost = Callable[[NodeId, NodeId], bool]  # whether a message from the one to the other is lost
+
+
+class Endpoint(Protocol):
+    """A member, as the network sees it."""
+
+    name: NodeId
+
+    def receive(self, message: GossipMessage) -> None: ...
 
 
 def losses(fault: Split | BrokenLinks) -> IsLost:
@@ -49,13 +54,13 @@ class GossipNetwork:
         self._odds = odds
         self._seed = seed
         self._queue = queue
-        self._endpoints: dict[str, Host] = {}
+        self._endpoints: dict[str, Endpoint] = {}
         self._paths: dict[tuple[NodeId, str], Path] = {}
         self._cuts: list[IsLost] = []
         self._storms: list[Storm] = []
         self._sent: deque[tuple[int, NodeId, Envelope]] = deque(maxlen=REMEMBERED_MAX)
 
-    def listen(self, address: str, endpoint: "Host") -> None:
+    def listen(self, address: str, endpoint: Endpoint) -> None:
         self._endpoints[address] = endpoint
 
     def close(self, address: str) -> None:

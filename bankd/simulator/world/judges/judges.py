@@ -136,6 +136,7 @@ class Judges:
             calls.refused(record, replies)
         if effects.events:
             self._change_roles(record, effects.events)
+        self._messages.check_arrived(record, events)
         self._times.stepped(record, events)
         if record.version_max > CLUSTER_VERSION_FIRST:
             self._versions.stepped(record, events)

@@ -61,6 +61,19 @@ class SentMessages:
             self._check_vote(node, message.term, node.name, "asks for votes as")
             self._elections.campaigned(message)
 
+    def check_arrived(self, node: NodeRecord, events: Iterable[Event]) -> None:
+        """S4: the entries of an append follow the entry that it names, without a gap.
+
+        A leader may join appends after its turn (`bankd/driver/spare_appends.py`), so they are checked where they arrive.
+        A follower ignores a malformed append and gets its entries later, so no other judge would notice.
+        """
+        for event in events:
+            if type(event) is Received and type(append := event.message) is AppendRequest:
+                for due, entry in enumerate(append.entries, append.prev_index + 1):
+                    if entry.index != due:
+                        text = f"gets an append from {append.sender} that has entry {entry.index} in the place of {due}"
+                        raise node.violation("S4", text)
+
     def check_reach(self, node: NodeRecord, events: Iterable[Event], persists: Iterable[Persist]) -> None:
         """A follower acknowledges only entries up to the end of an append: what stands after it may differ."""
         reach = node.commit_index

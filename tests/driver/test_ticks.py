@@ -1,8 +1,6 @@
 import pytest
-import trio
-from trio.testing import wait_all_tasks_blocked
 
-from bankd.node.driver.ticks import Ticks
+from bankd.driver.ticks import Ticks
 
 MS = 1_000_000
 PERIOD_MS = 50
@@ -10,14 +8,14 @@ PERIOD_MS = 50
 
 @pytest.fixture
 def ticks():
-    ticks = Ticks()
+    ticks = Ticks(lambda at_ns: None)
     ticks.start(0, PERIOD_MS / 1000)
     ticks.set_timer(1)
     return ticks
 
 
 def test_no_tick_falls_before_the_start():
-    assert Ticks().next_ns > 2**62
+    assert Ticks(None).next_ns > 2**62
 
 
 def test_ticks_are_counted_together_when_the_next_event_comes(ticks):
@@ -48,34 +46,3 @@ def test_timer_is_set_again_for_an_earlier_tick_and_after_it_has_passed(ticks):
     ticks.take(160 * MS)
     ticks.set_timer(10)
     assert ticks.wakes_ns == 650 * MS
-
-
-async def test_node_sleeps_until_the_tick_that_is_due(autojump_clock):
-    ticks = Ticks()
-    ticks.start(int(trio.current_time() * 1e9), 0.05)
-    ticks.take(ticks.next_ns)
-    ticks.set_timer(4)
-    assert await ticks.wait_due() < 0.001
-    assert ticks.take(int(trio.current_time() * 1e9)) == 4
-
-
-async def test_node_wakes_for_each_tick_although_an_event_counts_it_first(mock_clock):
-    ticks = Ticks()
-    ticks.start(int(trio.current_time() * 1e9), 0.05)
-    late_s = []
-
-    async def wake():
-        while True:
-            late_s.append(await ticks.wait_due())
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(wake)
-        for _ in range(3):
-            await wait_all_tasks_blocked()
-            mock_clock.jump(0.06)  # while another task runs
-            ticks.take(int(trio.current_time() * 1e9))
-            ticks.set_timer(1)
-        await wait_all_tasks_blocked()
-        nursery.cancel_scope.cancel()
-    assert len(late_s) == 3
-    assert min(late_s) > 0

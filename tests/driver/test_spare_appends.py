@@ -1,9 +1,9 @@
 import attrs
 import pytest
-import trio
 
 from bankd.core.raft.messages import AppendRequest, Entry, EntryType, HeartbeatRequest
-from bankd.node.driver.spare_appends import GATHER_S, HELD_BYTES_MAX, HOLD_S_MAX, SpareAppends
+from bankd.driver.spare_appends import GATHER_NS, HELD_BYTES_MAX, HOLD_NS_MAX, SpareAppends
+from bankd.driver.ticks import NEVER_NS
 
 
 def append(to, first, last=None, *, term=2, body=b"pay"):
@@ -16,12 +16,22 @@ class Leader:
 
     def __init__(self):
         self.spare, self._sent = {"n3"}, []
-        self.appends = SpareAppends(self.spare.__contains__, self._sent.extend)
+        self.appends = SpareAppends(self.spare.__contains__, self._sent.extend, self._release_at)
+        self._now_ns, self._releases_ns = 0, NEVER_NS
         assert self.send(append("n2", 1), append("n3", 1)) == [append("n2", 1), append("n3", 1)]
 
     def send(self, *messages):
-        self.appends.send(messages)
+        self.appends.send(messages, self._now_ns)
         return self.take()
+
+    def _release_at(self, at_ns):
+        self._releases_ns = at_ns
+
+    def wait(self, duration_ns):
+        self._now_ns += round(duration_ns)
+        if self._now_ns >= self._releases_ns:
+            self._releases_ns = NEVER_NS
+            self.appends.release()
 
     def take(self):
         sent, self._sent[:] = [*self._sent], []
@@ -29,51 +39,49 @@ class Leader:
 
 
 @pytest.fixture
-async def leader(nursery):
-    leader = Leader()
-    nursery.start_soon(leader.appends.run)
-    return leader
+def leader():
+    return Leader()
 
 
-async def test_a_spare_member_gets_appends_that_follow_closely_as_one(leader, autojump_clock):
+def test_a_spare_member_gets_appends_that_follow_closely_as_one(leader):
     for index in (2, 3):
-        await trio.sleep(0.4 * GATHER_S)
+        leader.wait(0.4 * GATHER_NS)
         assert leader.send(append("n2", index), append("n3", index)) == [append("n2", index)]
-    await trio.sleep(0.4 * GATHER_S)
+    leader.wait(0.4 * GATHER_NS)
     assert leader.send(append("n2", 4), append("n3", 4)) == [append("n2", 4), append("n3", 2, 4)]
-    await trio.sleep(1)
+    leader.wait(100 * HOLD_NS_MAX)
     assert leader.take() == []
 
 
-async def test_joined_appends_follow_the_entry_that_the_first_one_followed(leader, autojump_clock):
+def test_joined_appends_follow_the_entry_that_the_first_one_followed(leader):
     leader.send(attrs.evolve(append("n3", 2), prev_term=1), append("n3", 3))
-    await trio.sleep(2 * HOLD_S_MAX)
+    leader.wait(2 * HOLD_NS_MAX)
     assert leader.take() == [attrs.evolve(append("n3", 2, 3), prev_term=1)]
 
 
-async def test_the_timer_sends_to_every_spare_member(leader, autojump_clock):
+def test_the_timer_sends_to_every_spare_member(leader):
     leader.spare.add("n2")
     assert leader.send(append("n2", 2), append("n3", 2)) == []
-    await trio.sleep(2 * HOLD_S_MAX)
+    leader.wait(2 * HOLD_NS_MAX)
     assert leader.take() == [append("n2", 2), append("n3", 2)]
 
 
-async def test_after_a_pause_nothing_is_held(leader, autojump_clock):
-    await trio.sleep(GATHER_S)
+def test_after_a_pause_nothing_is_held(leader):
+    leader.wait(GATHER_NS)
     assert leader.send(append("n3", 2)) == [append("n3", 2)]
 
 
-async def test_what_is_held_leaves_in_time_without_a_further_append(leader, autojump_clock):
+def test_what_is_held_leaves_in_time_without_a_further_append(leader):
     for first in (2, 5):
         assert leader.send(append("n3", first)) == []
-        await trio.sleep(0.5 * GATHER_S)
+        leader.wait(0.5 * GATHER_NS)
         assert leader.send(append("n3", first + 1)) == []
-        await trio.sleep(1.01 * HOLD_S_MAX - 0.5 * GATHER_S)
+        leader.wait(1.01 * HOLD_NS_MAX - 0.5 * GATHER_NS)
         assert leader.take() == [append("n3", first, first + 1)]
         assert leader.send(append("n3", first + 2)) == [append("n3", first + 2)]
 
 
-async def test_a_member_that_is_needed_now_gets_all_that_was_held(leader, autojump_clock):
+def test_a_member_that_is_needed_now_gets_all_that_was_held(leader):
     leader.send(append("n3", 2))
     leader.spare.clear()
     assert leader.send(append("n3", 3)) == [append("n3", 2, 3)]
@@ -88,20 +96,20 @@ async def test_a_member_that_is_needed_now_gets_all_that_was_held(leader, autoju
     ],
     ids=["a heartbeat", "a question", "a large append"],
 )
-async def test_other_messages_do_not_wait_and_overtake_nothing(leader, autojump_clock, other):
+def test_other_messages_do_not_wait_and_overtake_nothing(leader, other):
     leader.send(append("n3", 2))
     assert leader.send(other) == [append("n3", 2), other]
 
 
 @pytest.mark.parametrize("other", [append("n3", 2), append("n3", 4), append("n3", 3, term=3)])
-async def test_an_append_that_does_not_continue_the_held_one_stays_a_message_of_its_own(leader, autojump_clock, other):
+def test_an_append_that_does_not_continue_the_held_one_stays_a_message_of_its_own(leader, other):
     leader.send(append("n3", 2))
     assert leader.send(other) == [append("n3", 2)]
-    await trio.sleep(2 * HOLD_S_MAX)
+    leader.wait(2 * HOLD_NS_MAX)
     assert leader.take() == [other]
 
 
-async def test_many_small_appends_leave_when_they_are_large_together(leader, autojump_clock):
+def test_many_small_appends_leave_when_they_are_large_together(leader):
     third = bytes(HELD_BYTES_MAX // 3)
     assert leader.send(*[append("n3", index, body=third) for index in (2, 3, 4)]) == []
     assert leader.send(append("n3", 5, body=third)) == [append("n3", 2, 5, body=third)]
