@@ -1,1 +1,1 @@
-"""The pure part of a replica's driver. A node runs it on trio, and the simulator runs the same code in simulated time."""
+"""The pure part of a replica's driver. A node runs it on trio, and the simulator runs it in simulated time."""

@@ -35,7 +35,7 @@ class SpareAppends:
         send: Callable[[Sequence[PeerMessage]], None],
         release_at: Callable[[int], None],
     ) -> None:
-        """`release_at` tells the driver when to call `release`. Each time replaces the last one; NEVER_NS cancels it."""
+        """`release_at` tells the driver when to call `release`. A new time replaces the old; NEVER_NS cancels it."""
         self._is_spare = is_spare
         self._send = send
         self._release_at = release_at
@@ -43,7 +43,7 @@ class SpareAppends:
         self._gathers_until_ns: dict[NodeId, int] = {}
 
     def send(self, messages: Sequence[PeerMessage], now_ns: int) -> None:
-        """Send the messages, but hold the appends that can wait. These leave before any other message to their member."""
+        """Send the messages, but hold appends that can wait. These leave before any other message to their member."""
         was_holding = bool(self._held)
         due: list[PeerMessage] = []
         for message in messages:

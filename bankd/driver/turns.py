@@ -103,9 +103,10 @@ class Turns:
         return effects.more
 
     def durable(self, write_seq: int, messages: Sequence[Message]) -> bool:
-        """Send the messages that waited for a write, and tell Raft that it is durable. Return whether a turn must follow.
+        """Send the messages that waited for a write, and tell Raft that it is durable.
 
-        Usually none must: a follower has done its part, and a leader still waits for its followers.
+        Return whether a turn must follow. Usually none must: a follower has done its part, and a leader still waits for
+        its followers.
         """
         if messages:
             self.spare_appends.send(messages, self.last_turn_ns)

@@ -7,8 +7,9 @@ Under load this sleep makes the batches: events that other tasks post before the
 While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves a lone caller
 one pass of the scheduler at every hop.
 
-A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A replica
-whose effects were carried out only in part must not continue, and a connection must not treat the error as its own.
+A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
+replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
+own.
 
 Invariant: after the first failure no event is stepped and no effect is carried out.
 """

@@ -1,5 +1,7 @@
-"""Simulated clusters of replicas: network, disks, clocks, clients and faults in one process, with judges that check every invariant.
+"""Simulate a whole cluster in one process, while judges check every invariant.
 
-Nothing here reads a clock or the environment, and all randomness comes from `random.Stream`. So the same plan gives the same run, event by
-event, in every process (docs/testing.md).
+The replicas are the product's own. Their network, disks, clocks, clients and faults are simulated.
+
+Nothing here reads a clock or the environment, and all randomness comes from `random.Stream`. So the same plan gives the
+same run, event by event, in every process (docs/testing.md).
 """

@@ -1,11 +1,11 @@
 """The clients of a simulated cluster: each makes its calls one after the other.
 
-A client tries a call on one node, and after a timeout or a refusal on another one, mostly on the leader that the refusal
-names. A retry sends the same bytes, so the same ids. For watchers and for the history each attempt is a call of its own. It
-ends with a result, with a refusal that had no effect, or with an unknown outcome. An account that is opened without a
-request id is tried only once: a second attempt could not be distinguished from another call.
+A client tries a call on one node, and after a timeout or a refusal on another one, mostly on the leader that the
+refusal names. A retry sends the same bytes, so the same ids. For watchers and for the history each attempt is a call of
+its own. It ends with a result, with a refusal that had no effect, or with an unknown outcome. An account that is opened
+without a request id is tried only once: a second attempt could not be distinguished from another call.
 
-An answer to an attempt that was given up is ignored. Ids that are reused on purpose are in the plan (`draw_calls`).
+An answer to an attempt that was given up is ignored. The plan says which ids are reused on purpose (`draw.calls`).
 
 Limits: a client does not lose connections. Its messages are late or lost.
 """
@@ -27,13 +27,15 @@ from bankd.simulator.world.requests import HistoryRecorder, encoded, resolved
 from bankd.types import LogIndex, NodeId
 
 MS: Final = 1_000_000
-TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # each client draws its own
+TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
 ATTEMPTS_MAX: Final = (1, 10)
-PAUSE_NS: Final = (10 * MS, 300 * MS)  # between two attempts
-PROBE_PAUSE_NS: Final = (1 * MS, 20 * MS)  # V1 may allow only 600 ms, and a minority may be down
-FOLLOWS_HINT_PPM: Final = 900_000  # of refusals that name a leader
-RETURNS_PPM: Final = 700_000  # of calls go to the node that answered the last one
-UNKNOWN: Final = frozenset({Code.UNKNOWN, Code.DEADLINE_EXCEEDED})  # the call may have taken effect (K11)
+PAUSE_NS: Final = (10 * MS, 300 * MS)  # A client pauses between two attempts for a time in this range.
+# A probe pauses less, because V1 may allow only 600 ms while a minority is down.
+PROBE_PAUSE_NS: Final = (1 * MS, 20 * MS)
+FOLLOWS_HINT_PPM: Final = 900_000  # A client follows this share of the refusals that name a leader.
+RETURNS_PPM: Final = 700_000  # This share of the calls goes to the node that answered the last one.
+# After these codes the call may have taken effect (K11).
+UNKNOWN: Final = frozenset({Code.UNKNOWN, Code.DEADLINE_EXCEEDED})
 
 
 class Client:
@@ -51,10 +53,12 @@ class Client:
         probe_timeout_ns: int | None = None,
         in_turn: bool = False,
     ) -> None:
-        """`probe_timeout_ns`: the client checks whether the repaired cluster makes progress (V1). It waits so long for each
-        answer, never gives up, and its links lose nothing. `in_turn`: it tries one node after the other."""
+        """With `probe_timeout_ns`, the client checks whether the repaired cluster makes progress (V1). It then waits
+        that long for each answer, never gives up, and loses no messages. With `in_turn`, it tries the nodes in their
+        order instead of at random.
+        """
         self.number = number
-        self.idle = False  # it has made all its calls
+        self.idle = False  # The client has made all its calls.
         self._operations = deque(operations)
         self._nodes = nodes
         self._in_turn = in_turn
@@ -68,9 +72,9 @@ class Client:
         self._attempts_max = 0 if probe_timeout_ns else stream.between(*ATTEMPTS_MAX)
         self._pause_ns = PROBE_PAUSE_NS if probe_timeout_ns else PAUSE_NS
         self._target = stream.pick(nodes)
-        self._request: Request | None = None  # in progress
+        self._request: Request | None = None  # This call is in progress.
         self._attempts = 0
-        self._attempt = 0  # the number of the attempt in progress; 0: none
+        self._attempt = 0  # This is the number of the attempt in progress, or 0 if there is none.
         self._seen_index = LogIndex(0)
 
     def make_next_call(self) -> None:
@@ -114,7 +118,7 @@ class Client:
         context.queue.after(self._timeout_ns, self._time_out, number)
 
     def _return_answer(self, number: int, result: Result) -> None:
-        """A node answers: its message is on the way to the client, or lost."""
+        """Send a node's answer to the client, unless it is lost."""
         if not self._is_lost():
             self._context.queue.after(self._delay_ns(), self._take_answer, number, result)
 

@@ -1,4 +1,4 @@
-"""Simulated time: the queue of events that moves it, and the clocks of each machine."""
+"""A queue of events moves simulated time, and each machine reads that time through clocks of its own."""
 
 from collections.abc import Callable
 from heapq import heappop, heappush
@@ -9,7 +9,7 @@ from bankd.simulator.world.random import PPM
 
 Ts = TypeVarTuple("Ts")
 
-EPOCH_NS: Final = 1_700_000_000_000_000_000  # what an exact wall clock shows at the start of a run
+EPOCH_NS: Final = 1_700_000_000_000_000_000  # An exact wall clock shows this time at the start of a run.
 
 
 class EventQueue:
@@ -24,7 +24,7 @@ class EventQueue:
         self._heap: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
         self._added = 0
         self.now_ns = 0
-        self.events = 0  # that have happened
+        self.events = 0  # This counts the events that have happened.
 
     def at(self, at_ns: int, action: Callable[[*Ts], None], *arguments: *Ts) -> None:
         """Call `action` at `at_ns`, which must not have passed."""
@@ -38,7 +38,7 @@ class EventQueue:
         heappush(self._heap, (self.now_ns + delay_ns, order, action, arguments))
 
     def run_until(self, until_ns: int) -> None:
-        """Process all events up to `until_ns`, also those that are added meanwhile."""
+        """Process all events up to `until_ns`, including those that are added meanwhile."""
         heap = self._heap
         while heap and heap[0][0] <= until_ns:
             self.now_ns, _, action, arguments = heappop(heap)

@@ -1,13 +1,15 @@
-"""Carry out a plan: a whole cluster, its clients and its faults on one queue of events.
+"""Carry out a plan: run a whole cluster, its clients and its faults on one queue of events.
 
-    safety      until `plan.safety_ns`: faults, and calls of clients
-    progress    everything is repaired except `plan.stays_down`. Clients finish the calls in progress, and two more clients make
-                a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end (V1).
-                An upgrade in which the cluster version was raised, or should have been, is completed
-    rest        until every running member has applied all committed entries, and for a few heartbeats more
+A run has three phases:
 
-A failed assertion or an unexpected exception of the product is a violation, too, and called CRASH. The same plan gives the
-same run, event by event, in every process: nothing here iterates over a set, or uses an address or a hash.
+- In the safety phase, which lasts until `plan.safety_ns`, faults happen and clients call.
+- In the progress phase, everything is repaired except `plan.stays_down`. Clients finish their calls, and two more
+  clients make a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end
+  (V1). An upgrade is completed if the cluster version was raised in it, or should have been.
+- Then the cluster rests until every running member has applied all committed entries, and for a few heartbeats more.
+
+A failed assertion or an unexpected exception of the product is a violation too, with the name CRASH. The same plan
+gives the same run in every process, because nothing here iterates over a set, or uses an address or a hash.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -36,11 +38,13 @@ from bankd.simulator.world.requests import HistoryRecorder
 from bankd.simulator.world.trace import ReplicaTrace
 from bankd.types import LINEARIZABLE, AccountId, NodeId, TxId
 
-REST_ELECTION_TIMEOUTS_MAX: Final = 20  # from the repair until the last call ends and the last node has caught up
-REST_NS_MIN: Final = 5_000_000_000  # for a client that loses a few answers where election timeouts are short
+# After the repair, all calls must end and all nodes must catch up within this time.
+REST_ELECTION_TIMEOUTS_MAX: Final = 20
+# Where election timeouts are short, a client that loses a few answers needs this time.
+REST_NS_MIN: Final = 5_000_000_000
 REST_HEARTBEATS: Final = 5
-PROBE_TIMEOUT_NS_MIN: Final = 300_000_000  # an answer needs six messages, a sync or two, and the turns between them
-CHECK_CONNECTIONS_NS: Final = 1_000_000_000  # as often as a node does (node/tasks/acceptor.py)
+PROBE_TIMEOUT_NS_MIN: Final = 300_000_000  # An answer needs six messages, a sync or two, and the turns between them.
+CHECK_CONNECTIONS_NS: Final = 1_000_000_000  # A real node checks its connections this often, too.
 DAY_NS: Final = 86_400 * 10**9
 CLUSTER: Final = "simulated"
 PROBE: Final = AccountId("probe")
@@ -54,17 +58,18 @@ class Outcome:
     violation: Violation | None
     simulated_ns: int
     events: int
-    digest: str = NO_DIGEST  # of the trace
-    acknowledged: int = 0  # calls with a result, refusals not counted
-    elections: int = 0  # that a leader won
-    operations: int = 0  # in the history, as the witness counts them; 0 if it was not judged
-    unjudged: int = 0  # of them
-    messages: int = 0  # between gossip members
+    digest: str = NO_DIGEST  # This is the digest of the trace.
+    acknowledged: int = 0  # This counts the calls that got an answer other than a refusal.
+    elections: int = 0  # This counts the elections that a leader won.
+    # The witness counted this many operations in the history. It is 0 if the history was not judged.
+    operations: int = 0
+    unjudged: int = 0  # The witness could not judge this many of them.
+    messages: int = 0  # This counts the messages between gossip members.
     history: Sequence[Record] = ()
 
 
 def run(plan: Plan, *, judges: Judges | None = None, trace: ReplicaTrace | None = None) -> Outcome:
-    """Carry out a plan. Raises nothing. Without judges only a crash is a violation."""
+    """Carry out a plan. This raises nothing. Without judges, only a crash counts as a violation."""
     cluster = Cluster(plan, judges, trace)
     context = cluster.context
     violation = violation_of(cluster.run, context.queue)
@@ -82,7 +87,7 @@ def run(plan: Plan, *, judges: Judges | None = None, trace: ReplicaTrace | None 
 
 
 def violation_of(run: Callable[[], None], queue: EventQueue) -> Violation | None:
-    """Run a cluster, and return what ended the run early: a violation, or an exception of the product or of the simulator."""
+    """Run a cluster, and return the violation that ended it early, or None. Any exception counts as a violation."""
     try:
         run()
     except Violation as found:
@@ -97,7 +102,7 @@ def violation_of(run: Callable[[], None], queue: EventQueue) -> Violation | None
 
 
 def _places(traceback: TracebackType | None) -> Iterator[str]:
-    """Where an exception was raised, innermost first, without the paths of this machine."""
+    """Yield the places where an exception was raised, the innermost first, without the paths of this machine."""
     if traceback is not None:
         yield from _places(traceback.tb_next)
         module = traceback.tb_frame.f_globals.get("__name__", "?")
@@ -112,7 +117,7 @@ class Cluster:
         self.recorder = HistoryRecorder()
         self._plan = plan
         self._judges = judges
-        self._operator: VersionOperator | None = None  # who completes the upgrade
+        self._operator: VersionOperator | None = None  # This operator completes the upgrade.
         traits = plan.traits or (NodeTraits(),) * len(plan.nodes)
         self.nodes = {
             name: Machine(
@@ -133,7 +138,7 @@ class Cluster:
         ]
 
     def run(self) -> None:
-        """Raises Violation, and everything that the product raises."""
+        """Run all phases. This raises Violation, and any exception that the product raises."""
         plan, queue = self._plan, self.context.queue
         Faults(plan, self.nodes, self.context).schedule()
         for node in self.nodes.values():
@@ -157,7 +162,8 @@ class Cluster:
         completes_upgrade = plan.is_upgraded and is_raised
         for name, node in self.nodes.items():
             if completes_upgrade and node.version_max < CLUSTER_VERSION_NEWEST:
-                node.install(CLUSTER_VERSION_NEWEST, 0)  # also if it stays down: its process may start again by itself
+                # A node that stays down gets the new program too, because its process may restart by itself.
+                node.install(CLUSTER_VERSION_NEWEST, 0)
             if name not in plan.stays_down:
                 node.repair()
         for watcher in context.watchers:
@@ -191,7 +197,7 @@ class Cluster:
             self._judges.finish(queue.now_ns, self.recorder.history)
 
     def _chunks_max(self) -> int:
-        """How many messages the largest snapshot needs that a follower may still receive."""
+        """Return the number of messages in the largest snapshot that a follower may still have to receive."""
         processes = [node.process for node in self.nodes.values() if node.process is not None]
         newest = [process.replica.snapshots.newest for process in processes]
         size_bytes = max((snapshot.size_bytes for snapshot in newest if snapshot is not None), default=0)

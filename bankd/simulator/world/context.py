@@ -24,17 +24,17 @@ from bankd.types import DirectoryId, LogIndex, NodeId
 
 @attrs.frozen
 class StartupState:
-    """What a process found on its disk: the log, and the snapshots that are not known to be damaged, the newest first."""
+    """What a process found on its disk. `snapshots` has those that are not known to be damaged, the newest first."""
 
     recovered: Recovered
     snapshots: tuple[SnapshotRef, ...] = ()
-    restored: SnapshotRef | None = None  # the snapshot whose state the process begins with
-    segments: tuple[LogIndex, ...] = ()  # the first index of each file of the log
-    refilling: bool = False  # the node knows that it lost data, and counts for nothing until a leader has refilled it
-    copied: bool = False  # it is refilling because its directory may be an older copy
+    restored: SnapshotRef | None = None  # The process begins with the state in this snapshot.
+    segments: tuple[LogIndex, ...] = ()  # These are the first indexes of the log's files.
+    refilling: bool = False  # The node knows that it lost data, and counts for no quorum until a leader refills it.
+    copied: bool = False  # The node is refilling because its directory may be an older copy.
     directory_id: DirectoryId = DirectoryId(0)
-    restored_version: int = CLUSTER_VERSION_FIRST  # whose format the restored snapshot has
-    read_history_file: Callable[[str], bytes | None] = lambda name: None  # what is durable of it
+    restored_version: int = CLUSTER_VERSION_FIRST  # The restored snapshot has the format of this version.
+    read_history_file: Callable[[str], bytes | None] = lambda name: None  # It returns the durable content.
 
 
 def startup_state_of(opened: Opened, disk: SimDisk) -> StartupState:
@@ -54,7 +54,7 @@ def startup_state_of(opened: Opened, disk: SimDisk) -> StartupState:
 
 
 class Watcher(Protocol):
-    """Learns everything that happens, in its order: `judges.Judges` and `trace.Trace`."""
+    """Is told everything that happens, in order. `judges.Judges` and `trace.Trace` are watchers."""
 
     def process_started(self, now_ns: int, node: NodeId, replica: Replica, found: StartupState) -> None: ...
     def turned(
@@ -75,7 +75,7 @@ class Context:
     queue: EventQueue
     network: Network
     watchers: tuple[Watcher, ...] = ()
-    elections: int = 0  # that a leader won
-    calls: int = 0  # of clients, each attempt counted
-    acknowledged: int = 0  # of them answered, without refusals
-    cluster_version: int = CLUSTER_VERSION_FIRST  # the highest in any log, committed or not
+    elections: int = 0  # This counts the elections that a leader won.
+    calls: int = 0  # This counts the attempts of all clients.
+    acknowledged: int = 0  # This counts the attempts that got an answer other than a refusal.
+    cluster_version: int = CLUSTER_VERSION_FIRST  # This is the highest version in any log, committed or not.

@@ -1,17 +1,18 @@
-"""The disk of a simulated node: files in memory, and everything that can happen to them.
+"""The disk of a simulated node keeps its files in memory, and can fail in the ways that a real disk does.
 
-- A power loss keeps everything that was synced, and any part of the rest: any sectors of each file (`inode`), and any names that changed since
-  their directory was synced.
-- A process that ends otherwise leaves the files as they were written.
-- An operation can end the process in the middle (`crash_in`), or fail (`fail_in`, `fail_next`, `full`). Then a write is partly done. A failed
-  sync has written a part, and the rest will never be written, although it can still be read.
-- Bits flip, an older copy replaces the directory, or all files are lost (`flip_durable_bit`, `restore`, `wipe`).
+- A power loss keeps everything that was synced, and any part of the rest. That applies to the sectors of each file
+  (`inode`), and to the names that changed since their directory was synced.
+- A process that ends without a power loss leaves the files as they were written.
+- An operation can end the process in the middle (`crash_in`), or fail (`fail_in`, `fail_next`, `full`). Then a write is
+  partly done. A failed sync has written a part, and the rest will never be written, although it can still be read.
+- A bit can flip, an older copy can replace the directory, and all files can be lost (`flip_durable_bit`, `restore`,
+  `wipe`).
 
-Every change is an operation, which is counted and takes simulated time (`take_elapsed`). Reading is free. Nothing waits here: the node delays
-what follows an operation if the disk is slow or hangs.
+Every change is an operation, which is counted and takes simulated time (`take_elapsed`). Reading is free. Nothing waits
+here: the node delays what follows an operation if the disk is slow or hangs.
 
-Limits: a sync of a directory covers the names directly in it. After a power loss a rename may be half done (both names, never none). Journaling
-file systems promise more.
+Limits: a sync of a directory covers the names directly in it. After a power loss a rename may be half done: the file
+may have both names, but it never has neither. Journaling file systems promise more.
 """
 
 from collections.abc import Mapping
@@ -28,7 +29,7 @@ from bankd.simulator.world.random import PPM, Stream
 
 @attrs.frozen
 class Flip:
-    """A flipped bit of a file, counted from the lowest bit of its first byte."""
+    """The place of a flipped bit. `bit` counts from the lowest bit of the file's first byte."""
 
     path: Path
     bit: int
@@ -37,17 +38,19 @@ class Flip:
         return f"{self.path}: bit {self.bit % 8} of byte {self.bit // 8}"
 
 
-_NameChange = tuple[tuple[Path, Inode | None], ...]  # of one operation: the second part survives only with the first
+# These are the changes of one operation. The second survives a power loss only if the first does.
+_NameChange = tuple[tuple[Path, Inode | None], ...]
 
-_DIRECTORY: Final = Inode()  # represents every directory
+_DIRECTORY: Final = Inode()  # This one object stands for every directory.
 _SYNCS: Final = frozenset({"sync", "fsync_dir"})
-_SURVIVAL_PPM: Final = (0, 250_000, 500_000, 900_000, PPM)  # one of these for all sectors of a power loss
-_FREE_BYTES: Final = 1 << 40  # until it is full
-_TORN_PPM: Final = 250_000  # of sectors asked for, until one was torn
+# Each power loss draws one of these odds for all its sectors.
+_SURVIVAL_PPM: Final = (0, 250_000, 500_000, 900_000, PPM)
+_FREE_BYTES: Final = 1 << 40  # The disk reports this much free space until a fault fills it.
+_TORN_PPM: Final = 250_000  # Each unsynced sector is torn with these odds, until one has been torn.
 
 
 class PowerLost(BaseException):
-    """The process ended in the middle of a disk operation. Raised by the disk, caught by the node."""
+    """The process ended in the middle of a disk operation. The disk raises this, and the machine catches it."""
 
 
 class SimFile:
@@ -112,12 +115,12 @@ class _SimLock:
 
 
 class SimDisk:
-    """A `bankd.storage.files.disk.Disk` for one node. All random draws come from `stream`.
+    """This implements `bankd.storage.files.disk.Disk` for one node. All random draws come from `stream`.
 
-    Attributes for faults:
-      full: operations that need space fail with DiskFull. Bytes that were written before can be overwritten.
-      added_ns: every operation takes that much longer.
-      short_write_bytes: how much of an incomplete write is done; None: drawn.
+    Faults set these attributes:
+      full: Operations that need space fail with DiskFull. Bytes that were written before can be overwritten.
+      added_ns: Every operation takes this much longer.
+      short_write_bytes: An interrupted write writes this many bytes. If it is None, the number is drawn.
     """
 
     def __init__(self, stream: Stream, odds: DiskOdds | None = None) -> None:
@@ -125,18 +128,18 @@ class SimDisk:
         self.added_ns = 0
         self.short_write_bytes: int | None = None
         self.operations = 0
-        self.process = 0  # how many processes have ended on this disk
+        self.process = 0  # This counts the processes that have ended on this disk.
         self.locked: set[Path] = set()
         self._stream = stream
         self._odds = odds or DiskOdds()
         self._elapsed_ns = 0
-        self._crash_at = 0  # number of an operation
+        self._crash_at = 0  # The process ends in the operation with this number.
         self._fail_at = 0
         self._failure = DiskFailed("")
         self._failing: dict[str, DiskFailed] = {}
         self._names: dict[Path, Inode] = {}
         self._durable_names: dict[Path, Inode] = {}
-        self._name_changes: list[_NameChange] = []  # not synced yet, in order
+        self._name_changes: list[_NameChange] = []  # These changes are not synced yet. The oldest is first.
 
     # Faults
 
@@ -169,7 +172,7 @@ class SimDisk:
         self.disarm()
 
     def lose_power(self, survives: Survives | None = None) -> None:
-        """End the process, and keep only what survives a power loss. `survives` None: drawn."""
+        """End the process, and keep only what survives a power loss. Without `survives`, that is drawn."""
         self.end_process()
         survives = survives or self.drawn_survival()
         for inode in dict.fromkeys([*self._durable_names.values(), *self._names.values()]):
@@ -187,7 +190,7 @@ class SimDisk:
         self._durable_names = dict(self._names)
 
     def flip_durable_bit(self, stream: Stream) -> Flip | None:
-        """Flip a bit of a file, before its trailing zeros. Returns the place; None: the disk is empty."""
+        """Flip a bit of a file, but none of its trailing zeros. Return its place, or None if the disk is empty."""
         used = {path: len(inode.durable.rstrip(b"\0")) for path, inode in sorted(self._names.items())}
         paths = [path for path, size in used.items() if size]
         if not paths:
@@ -198,7 +201,10 @@ class SimDisk:
         return Flip(path, bit)
 
     def durable_content(self, path: Path) -> bytes | None:
-        """Return what a power loss would certainly leave of a file; None: nothing. This is no operation: judges may look at any time."""
+        """Return what a power loss would certainly leave of a file, or None if the file itself could be lost.
+
+        This does not count as an operation, so judges may call it at any time.
+        """
         inode = self._durable_names.get(path)
         return None if inode is None else bytes(inode.durable)
 
@@ -207,7 +213,7 @@ class SimDisk:
         return {path: bytes(inode.current) for path, inode in self._names.items() if inode is not _DIRECTORY}
 
     def imitate(self, other: "SimDisk") -> None:
-        """End the process, and copy another disk with all that is not synced there."""
+        """End the process, and become a copy of another disk, including what is not synced there."""
         self.end_process()
         changed = [inode for change in other._name_changes for _, inode in change]
         inodes = [*other._durable_names.values(), *other._names.values(), *changed]
@@ -235,7 +241,7 @@ class SimDisk:
     # Operations
 
     def operate(self, operation: str, path: Path, *, takes_room: bool = False) -> None:
-        """Count an operation, and take its time, or raise the failure that is due."""
+        """Count an operation and add its duration, or raise the failure that is planned for it."""
         self.operations += 1
         if self.operations == self._crash_at:
             raise PowerLost(f"{operation} {path}")
@@ -253,7 +259,8 @@ class SimDisk:
 
     def drawn_survival(self) -> Survives:
         """Return a function that lets a random share survive, and tears one sector at most."""
-        stream = Stream(self._stream.u64(), "survival")  # one draw for each loss, however much is lost
+        # A loss takes one draw from the disk's stream, however much is lost.
+        stream = Stream(self._stream.u64(), "survival")
         share, torn = stream.pick(_SURVIVAL_PPM), False
 
         def survives() -> bool | slice:
@@ -266,7 +273,7 @@ class SimDisk:
 
         return survives
 
-    # bankd.storage.files.disk.Disk
+    # The following methods implement `Disk`.
 
     def lock(self, directory: Path) -> _SimLock:
         try:
@@ -341,7 +348,7 @@ class SimDisk:
         inode = self._names.get(path)
         if inode is not None:
             return inode
-        if path.parent == path:  # the root, or the working directory: both exist
+        if path.parent == path:  # The root and the working directory always exist.
             return _DIRECTORY
         raise DiskFailed(f"{path}: {operation} failed: No such file or directory")
 
@@ -366,12 +373,12 @@ def _set(names: dict[Path, Inode], path: Path, inode: Inode | None) -> None:
 
 
 def _above(path: Path) -> str:
-    """The directory of a path, as a string, because paths are slow to compare."""
+    """Return the directory of a path as a string, because paths are slow to compare."""
     above, slash, _ = str(path).rpartition("/")
     return above or slash or "."
 
 
 def _missing(names: Mapping[Path, Inode], directory: Path) -> list[Path]:
-    """Return which of a directory and its parents do not exist, the uppermost first."""
-    above = [directory, *directory.parents][:-1]  # the last one is the root, or the working directory
+    """Return the directories on this path that do not exist, starting with the one nearest to the root."""
+    above = [directory, *directory.parents][:-1]  # The last parent is the root or the working directory.
     return [path for path in reversed(above) if path not in names]

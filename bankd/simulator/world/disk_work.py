@@ -1,7 +1,8 @@
-"""What a simulated process does on its disk, in simulated time: writing the log, and the jobs of the snapshot manager.
+"""Write the log and run the jobs of the snapshot manager on a simulated disk, in simulated time.
 
-An operation takes effect when it begins, and what follows it happens when its time is over. So a crash in between finds it
-done. The times are those that the disk drew for its operations. `Later` may delay completions for as long as the disk hangs.
+An operation takes effect when it begins, and what follows it happens when its time is over. So a crash in between finds
+it done. The times are those that the disk drew for its operations. `Later` may delay completions for as long as the
+disk hangs.
 """
 
 from collections import deque
@@ -15,19 +16,17 @@ from bankd.snapshot.jobs import JobQueue, Work, next_step
 from bankd.storage.log.wal import Wal, log_write
 
 GROUP_WRITES_MAX: Final = 1024
-SLICE_NS: Final = 1_000_000  # to encode or restore one block of a snapshot
+SLICE_NS: Final = 1_000_000  # Encoding or restoring one block of a snapshot takes this long.
 
-Later = Callable[
-    [int, Callable[[], None]], None
-]  # calls an action after so many nanoseconds, if the process still runs
+Later = Callable[[int, Callable[[], None]], None]
 
 
 class LogWriter:
-    """Group commit, as in `storage/log/group_commit.py`: one group at a time, in order.
+    """Writes the log by group commit, as in `storage/log/group_commit.py`: one group at a time, in order.
 
-    It writes a group at the beginning, and syncs when the write's time is over, so a crash in between may lose any part of it.
-    The time of the sync is not known before, so the last one counts. A write without content completes immediately if no group is
-    in progress. The next segment is filled with zeros in the background.
+    It writes a group at the beginning, and syncs when the write's time is over, so a crash in between may lose any part
+    of it. The duration of a sync is not known in advance, so that of the previous sync is used. A write without content
+    completes immediately if no group is in progress. The next segment is filled with zeros in the background.
 
     `durable(write_seq, messages)` is called in the order of the writes.
     """
@@ -38,13 +37,13 @@ class LogWriter:
         self._later = later
         self._durable = durable
         self._waiting: deque[Persist] = deque()
-        self._group: Sequence[Persist] = ()  # in progress
+        self._group: Sequence[Persist] = ()  # This group is being written.
         self._sync_ns = 0
         self._filling: Iterator[None] | None = None
-        self._filled_for = 0  # the segment whose successor was filled last
+        self._filled_for = 0  # The successor of this segment was the last to be filled.
 
     def submit(self, persist: Persist) -> None:
-        """Raises DiskFailed or PowerLost if the disk does."""
+        """Queue a write. If it begins immediately, this raises the DiskFailed or PowerLost of the disk."""
         self._waiting.append(persist)
         self._begin_groups()
 
@@ -103,7 +102,7 @@ def run_jobs(jobs: JobQueue, disk: SimDisk, later: Later) -> None:
             return
         try:
             step()
-        except Exception as failure:  # the job handles it, or raises it again
+        except Exception as failure:  # The job handles the failure, or raises it again.
             resume(failure)
         else:
             later(disk.take_elapsed(), resume)

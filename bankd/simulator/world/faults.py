@@ -43,7 +43,8 @@ from bankd.types import NodeId
 FaultOnMachine = (
     Crash | Freeze | SlowDisk | HungDisk | FullDisk | FailingDisk | Rot | OlderCopy | Wipe | Upgrade | Downgrade
 )  # fmt: skip
-NOTICED_PART: Final = 4  # a node that notices low space has a quarter of the fault's length before its disk is full
+# A node that notices low space does so a quarter of the fault's duration before its disk is full.
+NOTICED_PART: Final = 4
 
 
 class Faults:

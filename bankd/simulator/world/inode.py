@@ -1,9 +1,9 @@
-"""One file of a simulated disk: its bytes as programs read them, and as a power loss would leave them.
+"""One file of a simulated disk has two contents: the one that programs read, and the one that is durable.
 
-`current` is the page cache, and `durable` the disk itself. `dirty` has the ranges that were written since the last sync, as whole sectors of 512
-bytes. A power loss keeps any of these sectors. It may tear one of them, at its start or at its end, because a head passes a sector in one direction.
-The new size of a file may be lost or kept, too: a file may have grown without its content, and then reads as zeros. The caller decides what survives,
-sector by sector.
+`current` is the page cache, and `durable` the disk itself. `dirty` has the ranges that were written since the last
+sync, as whole sectors of 512 bytes. A power loss keeps any of these sectors. It may tear one of them, at its start or
+at its end, because a head passes a sector in one direction. The new size of a file may be lost or kept, too: a file may
+have grown without its content, and then reads as zeros. The caller decides what survives, sector by sector.
 """
 
 from collections.abc import Callable, Iterator
@@ -11,21 +11,22 @@ from typing import Final
 
 import attrs
 
-SECTOR: Final = 512  # bytes
+SECTOR: Final = 512  # A sector has this many bytes.
 
 Survives = Callable[[], bool | slice]
-"""Called for each sector that differs from the disk, then for each changed size and name, in order. A slice: this part of the sector survives, or the
-whole size or name."""
+"""Decides what survives a power loss. It is called for each sector that differs from the disk, and then for each
+changed size and name. A slice means that this part of a sector survives; for a size or a name it counts as True.
+"""
 
 
 @attrs.define(eq=False)
 class Inode:
     current: bytearray = attrs.field(factory=bytearray)
     durable: bytearray = attrs.field(factory=bytearray)
-    filled: int = 0  # bytes from the start that were written at some time, so they have space on the disk
-    dirty: list[tuple[int, int]] = attrs.field(factory=list)  # from byte, to byte; whole sectors
-    resized: bool = False  # since the last sync
-    forgotten: bool = False  # a sync failed: some bytes are neither durable nor marked dirty
+    filled: int = 0  # This many bytes from the start were written at some time, so the disk has space for them.
+    dirty: list[tuple[int, int]] = attrs.field(factory=list)  # Each is a range of bytes that covers whole sectors.
+    resized: bool = False  # The size has changed since the last sync.
+    forgotten: bool = False  # A sync has failed, so some bytes are neither durable nor marked as dirty.
 
     @classmethod
     def of(cls, content: bytes) -> "Inode":
@@ -58,8 +59,11 @@ class Inode:
         self._mark_clean()
 
     def fail_sync(self, survives: Survives) -> None:
-        """Write a part to the disk, and mark everything clean, so no later sync writes the rest (Rebello et al., "Can Applications
-        Recover from fsync Failures?", ATC 2020). Only a power loss tears sectors: a sector that was torn twice would look damaged."""
+        """Write only a part to the disk, but mark everything as clean, so that no later sync writes the rest.
+
+        Real kernels do this (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020). No sector is
+        torn here, because a sector that a later power loss tore a second time would look damaged.
+        """
         self._keep_survivors(lambda: survives() is True)
         self._mark_clean()
         self.forgotten = True

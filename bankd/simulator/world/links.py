@@ -1,7 +1,7 @@
-"""One direction between two machines: which messages it loses and duplicates, and when the others arrive.
+"""Decide which messages from one machine to another are lost or duplicated, and when they arrive.
 
-The typical delay of a link is drawn once in a run. A message takes that long, or, rarely, up to ten times as long. It waits
-for the message before it, unless it is drawn to be overtaken.
+The typical delay of a link is drawn once in a run. A message takes that long, or, rarely, up to ten times as long. It
+waits for the message before it, unless it is drawn to be overtaken.
 """
 
 from typing import Final
@@ -11,12 +11,13 @@ import attrs
 from bankd.simulator.world.plans.plan import Storm
 from bankd.simulator.world.random import Stream
 
-TAIL_FACTOR: Final = 9  # the slowest message takes this many typical delays more
-TAIL: Final = tuple(TAIL_FACTOR * draw**8 >> 60 for draw in range(1024))  # in typical delays * 2**-20
+TAIL_FACTOR: Final = 9  # The slowest message is late by this many typical delays.
+# These are the possible extra delays, in units of 2**-20 typical delays.
+TAIL: Final = tuple(TAIL_FACTOR * draw**8 >> 60 for draw in range(1024))
 
 
 def drawn_delay_ns(typical_ns: int, stream: Stream) -> int:
-    """Mostly near `typical_ns`: a tenth of the draws more than double it, and hardly any reaches ten times as much."""
+    """Draw a delay. Most are near `typical_ns`, about a quarter exceed twice that, and none reaches ten times that."""
     return typical_ns + (typical_ns * TAIL[stream.u64() >> 54] >> 20)
 
 
@@ -32,7 +33,7 @@ class Path:
     last_arrival_ns: int = 0
 
     def arrivals_ns(self, now_ns: int, storm: Storm | None = None) -> list[int]:
-        """When the copies of a message arrive. Empty: it is lost."""
+        """Return the time at which each copy of a message arrives. The list is empty if the message is lost."""
         stream = self.stream
         if storm is not None:
             copies = 0 if stream.chance(storm.loss_ppm) else 1 + stream.chance(storm.duplicate_ppm)

@@ -1,8 +1,9 @@
 """A simulated machine: its disk, its clocks, and the process that starts and ends on it.
 
-All that happens in a process goes through `_enter`. It knows whether the process has ended or is suspended, and ends it when
-its disk fails or the machine loses power in the middle of a disk operation. A process that ended by itself starts again after
-a while, as under a supervisor. It stays down if it refuses its data directory, because only an operator can help then.
+Everything that happens in a process goes through `_enter`. It knows whether the process has ended or is suspended, and
+ends it when its disk fails or the machine loses power in the middle of a disk operation. A process that ended by itself
+starts again after a while, as under a supervisor. It stays down if it refuses its data directory, because only an
+operator can help then.
 
 Limits: a start takes no time.
 """
@@ -41,8 +42,8 @@ from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Feature, Hello
 
-SUPERVISOR_NS: Final = 1_000_000_000  # until a process that ended by itself starts again
-HELD_MAX: Final = 1_000  # events for a suspended process; the others are lost
+SUPERVISOR_NS: Final = 1_000_000_000  # A process that ended by itself starts again after this time.
+HELD_MAX: Final = 1_000  # At most this many events wait for a suspended process. Further ones are lost.
 
 NOT_LISTENING: Final = Refusal(Code.UNAVAILABLE, "NOT_LISTENING", "no process listens there", retryable=True)
 
@@ -70,9 +71,9 @@ class Machine:
         *,
         is_upgraded: bool,
     ) -> None:
-        """`is_upgraded`: the new program runs somewhere in this run (`Plan.is_upgraded`)."""
+        """`is_upgraded` says whether the new program runs anywhere in this run (`Plan.is_upgraded`)."""
         self.name: NodeId = config.node.id
-        self.version_max = version_max  # the newest cluster version that its program reads (`core.versions`)
+        self.version_max = version_max  # The machine's program reads cluster versions up to this one.
         self.clock = Clock(traits)
         self.disk = SimDisk(Stream(seed, f"disk {self.name}"), odds)
         self.turn_ns = traits.turn_ns
@@ -84,22 +85,26 @@ class Machine:
         self._random = Stream(seed, f"elections {self.name}")
         self._new_u64 = Stream(seed, f"ids {self.name}").u64
         self._has_space = True
-        self._loss: MustRefill | None = None  # why the last process ended, if the next one must begin a refill
+        # If this is set, the last process lost data, and the next one must refill.
+        self._loss: MustRefill | None = None
         self._believed_starts: dict[NodeId, int] = {}
         self._ending = Ending()
         self._down_until_ns = 0
-        self._is_refused = False  # the data directory, by the program
+        self._is_refused = False  # The program has refused the data directory.
         self._frozen_until_ns = 0
-        self._held: list[tuple[Process, Action]] = []  # until the process is resumed
+        self._held: list[tuple[Process, Action]] = []  # These actions wait until the process is resumed.
         self._hung_until_ns = 0
         self._held_by_disk: list[tuple[Process, Action]] = []
-        self._operations = 0  # of the disk, numbered
-        self._in_progress: dict[int, tuple[Process, Action]] = {}  # what follows each operation
+        self._operations = 0  # This is the number of the latest disk operation.
+        self._in_progress: dict[int, tuple[Process, Action]] = {}  # This has the action that follows each operation.
         context.network.attach(self.name, self)
 
     @property
     def tells_clock(self) -> bool:
-        """Whether its program compares clocks. The old one lacks this only beside the new one, so that most runs have it."""
+        """Whether the machine's program compares clocks.
+
+        The old program does so too, unless the run also has the new one. That way most runs test the comparison.
+        """
         return self.version_max > CLUSTER_VERSION_FIRST or not self._is_upgraded
 
     # Into the process
@@ -114,12 +119,13 @@ class Machine:
 
     def lose_peer(self, peer: NodeId) -> None:
         self._tell(PeerUnreachable(peer))
-        if self._context.network.refuses(self.name, peer):  # the nodes dial again immediately
+        # A real node dials again immediately, and so learns that no process listens.
+        if self._context.network.refuses(self.name, peer):
             self._tell(PeerEnded(peer))
         self.check_peer(peer)
 
     def check_peer(self, peer: NodeId) -> None:
-        """The connection to a peer has changed."""
+        """Tell the process, in the next event, whether it is now connected to this peer."""
         self._context.queue.after(0, self._report_peer, peer)
 
     def _report_peer(self, peer: NodeId) -> None:
@@ -155,7 +161,7 @@ class Machine:
         self._context.queue.after(delay_ns, self._complete, self._operations)
 
     def _complete(self, operation: int) -> None:
-        """A disk operation is complete, unless a repair completed it before."""
+        """Complete a disk operation, unless a repair has already completed it."""
         if operation not in self._in_progress:
             return
         process, action = self._in_progress.pop(operation)
@@ -166,7 +172,7 @@ class Machine:
 
     def _enter(self, process: Process, action: Action, *arguments: object) -> None:
         if process is not self.process:
-            return  # it has ended
+            return  # The process has ended.
         if self._frozen_until_ns:
             if len(self._held) < HELD_MAX:
                 self._held.append((process, partial(action, *arguments)))
@@ -226,7 +232,7 @@ class Machine:
         self.report_space(self._has_space)
 
     def _admission(self) -> Admission | None:
-        """What a node that joins learns from a member, and the id of the data directory that the node would make."""
+        """Return what a joining node learns from a member, with an id for its new directory. A founder gets None."""
         cluster = self.config.cluster
         if not cluster.join:
             return None
@@ -260,7 +266,7 @@ class Machine:
         self.disk.end_process()
         for watcher in self._context.watchers:
             watcher.start_refused(self._context.queue.now_ns, self.name, error)
-        # A failing disk may work the next time; damage stays.
+        # A failing disk may work the next time, but damage stays.
         self._is_refused = not isinstance(error, DiskFailed) and not isinstance(error.__cause__, DiskFailed)
         self._stay_down(for_ns)
 
@@ -287,7 +293,7 @@ class Machine:
 
     @property
     def directory_id(self) -> DirectoryId:
-        """The data directory of the running process; 0: none runs."""
+        """The id of the running process's data directory, or 0 if no process runs."""
         return DirectoryId(0) if self.process is None else self.process.peers.hello().directory_id
 
     def transfer_leadership(self, target: NodeId, for_ns: int) -> None:
@@ -323,7 +329,7 @@ class Machine:
 
     def _resume(self) -> None:
         if not self._frozen_until_ns or self._context.queue.now_ns < self._frozen_until_ns:
-            return  # the process has ended, or another fault suspends it for longer
+            return  # The process has ended, or another fault suspends it for longer.
         assert self.process is not None, "no process is suspended"
         self._frozen_until_ns = 0
         self._enter(self.process, self.process.resume)
@@ -332,8 +338,11 @@ class Machine:
             self._enter(process, action)
 
     def delete_files(self, paths: Iterable[Path]) -> None:
-        """An operator stops the node, deletes damaged history files and the id index, and starts it. So a leader refills it. A real node only fetches
-        the files (node/tasks/history_repair.py)."""
+        """Act as an operator who stops the node, deletes damaged history files and the id index, and starts it again.
+
+        A leader then refills the node. A real node needs no operator, because it fetches the files
+        (`history_repair.py`).
+        """
         self.end("damaged history", power=False, for_ns=SUPERVISOR_NS)
         for path in paths:
             if path.name in self.disk.listdir(path.parent):
@@ -341,7 +350,7 @@ class Machine:
                 self.disk.fsync_dir(path.parent)
 
     def hang_disk(self, for_ns: int) -> None:
-        """Complete no disk operation for so long."""
+        """Let no disk operation complete for this long."""
         queue = self._context.queue
         self._hung_until_ns = max(self._hung_until_ns, queue.now_ns + for_ns)
         queue.at(self._hung_until_ns, self._release_disk)
@@ -357,8 +366,8 @@ class Machine:
     def repair(self) -> None:
         """End all faults of this node, and start the process if it is down.
 
-        Disk operations in progress complete immediately: a new segment takes some twenty, which may have begun on a disk that took
-        a second for each.
+        Disk operations in progress complete immediately: a new segment takes about twenty of them, and they may have
+        begun while each took a second.
         """
         self.disk.disarm()
         self._ending = Ending()

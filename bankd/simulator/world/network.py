@@ -1,4 +1,4 @@
-"""The network between simulated nodes: which nodes are connected, and how messages between them are lost and delayed.
+"""The network between simulated nodes knows which of them are connected, and loses and delays their messages.
 
 Each direction of each pair is a link of its own (`links`). Several faults may concern a link at the same time, so the
 network counts them.
@@ -6,13 +6,13 @@ network counts them.
 - A partition loses messages that are in transit, too.
 - A link holds `IN_TRANSIT_MAX` messages, as a connection holds a number of bytes. The others are lost, and the sender's
   replica hears once that the peer is unreachable, as when a connection breaks.
-- A process that starts connects with all others that run, and they with it. Both check each other's Hello, as real nodes
-  do (`peers`). If one refuses the other, it says so, and no message passes between them.
+- A process that starts connects with all others that run, and they with it. Both check each other's Hello, as real
+  nodes do (`peers`). If one refuses the other, it says so, and no message passes between them.
 - Where members change, nodes also open and close connections as real nodes do (`check_connections`).
 - A message to one data directory never reaches another directory with the same node id.
 
-Limits: nodes connect even while a partition separates them. The size of a message does not matter. The links of clients are
-in `client`.
+Limits: nodes connect even while a partition separates them. The size of a message does not matter. `client` simulates
+the links of clients.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -46,7 +46,8 @@ class ClientCall:
     method: Method
     body: bytes
     timeout_ns: int
-    answer: Callable[[Result], None] = attrs.field(repr=False)  # its address would differ from run to run
+    # Its repr has an address, which would differ from run to run.
+    answer: Callable[[Result], None] = attrs.field(repr=False)
     forwarded: bool = False
 
 
@@ -75,12 +76,12 @@ class Link:
     path: Path
     cuts: int = 0
     refused: bool = False
-    accepted: Hello | None = None  # of the sender, with which the receiver accepted its connection
-    answered: Hello | None = None  # of the receiver, by which the sender knows what its program reads
-    directories: tuple[DirectoryId, DirectoryId] | None = None  # at both ends
+    accepted: Hello | None = None  # The receiver accepted the connection with this Hello of the sender.
+    answered: Hello | None = None  # This Hello of the receiver tells the sender which versions it reads.
+    directories: tuple[DirectoryId, DirectoryId] | None = None  # These are the directories at both ends.
     clogs: int = 0
     storms: list[Storm] = attrs.field(factory=list)
-    held: list[tuple[Action, tuple[object, ...]]] = attrs.field(factory=list)  # by a clog
+    held: list[tuple[Action, tuple[object, ...]]] = attrs.field(factory=list)  # A clog holds these messages back.
     in_progress: int = 0
     overflowed: bool = False
 
@@ -94,8 +95,8 @@ class Network:
         self._queue = queue
         self._encoded = odds.encoded
         self._endpoints: dict[NodeId, Endpoint] = {}
-        self._running: dict[NodeId, None] = {}  # in the order of their starts
-        self._without_power: set[NodeId] = set()  # since their processes ended
+        self._running: dict[NodeId, None] = {}  # The nodes are in the order of their starts.
+        self._without_power: set[NodeId] = set()  # These machines have had no power since their processes ended.
         self._links = {
             sender: {receiver: _make_link(sender, receiver, odds, seed) for receiver in nodes if receiver != sender}
             for sender in nodes
@@ -107,7 +108,7 @@ class Network:
     # Connections
 
     def connect_all(self, node: NodeId) -> None:
-        """A process started: it connects with all others that run, and they with it."""
+        """Connect a process that has just started with all others that run, in both directions."""
         self._running[node] = None
         self._without_power.discard(node)
         directory_id = self._endpoints[node].peers.hello().directory_id
@@ -120,7 +121,7 @@ class Network:
                 incoming.refused = True
 
     def disconnect(self, node: NodeId, *, power: bool = False) -> None:
-        """A process ended, alone or because its machine lost power: its connections break, and its peers notice."""
+        """Break the connections of a process that has ended, and tell its peers. With `power`, its machine is off."""
         del self._running[node]
         if power:
             self._without_power.add(node)
@@ -128,7 +129,7 @@ class Network:
             self.carry(node, other, self._endpoints[other].lose_peer, node)
 
     def members_changed(self, node: NodeId) -> None:
-        """A node has a new configuration."""
+        """Close and open the connections of a node that has a new configuration."""
         self._close_unwanted(node)
         self._dial(node)
 
@@ -142,7 +143,7 @@ class Network:
             self._dial(node)
 
     def acceptor_hello(self, dialer: NodeId, acceptor: NodeId) -> Hello | None:
-        """What the acceptor has said about itself; None: there is no connection."""
+        """Return the Hello with which the acceptor answered the dialer, or None if there is no connection."""
         return self._links[dialer][acceptor].answered if acceptor in self._running else None
 
     def refuses(self, dialer: NodeId, acceptor: NodeId) -> bool:
@@ -158,7 +159,7 @@ class Network:
             self._endpoints[dialer].check_peer(acceptor)
 
     def _shake_hands(self, dialer: NodeId, acceptor: NodeId) -> None:
-        """The dialer hears if the acceptor refuses it."""
+        """Let both nodes check each other's Hello. If the acceptor refuses, the dialer is told why."""
         link, ours, theirs = (
             self._links[dialer][acceptor],
             self._endpoints[dialer].peers,
@@ -178,7 +179,7 @@ class Network:
             link.refused, link.accepted, link.answered, link.directories = False, hello, answer, directories
 
     def _replace(self, old: Link) -> Link:
-        """Put a new link in the place of one, with the same faults. Messages that are in transit on the old one are lost."""
+        """Replace a link by a new one with the same faults. Messages that are in transit on the old one are lost."""
         path = attrs.evolve(old.path, last_arrival_ns=0)
         new = attrs.evolve(old, path=path, held=[], in_progress=0, overflowed=False)
         self._links[old.sender][old.receiver] = new
@@ -219,7 +220,7 @@ class Network:
             self._launch(link, arrival_ns, action, arguments)
 
     def carry(self, sender: NodeId, receiver: NodeId, action: Action, *arguments: object) -> None:
-        """Call `action` at the other end of a link, unless that is lost. It is never duplicated."""
+        """Send a message that calls `action` at the other end of a link. It may be lost, but is never duplicated."""
         link = self._links[sender][receiver]
         path = link.path
         if not link.closed and not path.stream.chance(link.storms[-1].loss_ppm if link.storms else path.loss_ppm):
@@ -266,7 +267,7 @@ class Network:
             link.clogs += 1
 
     def unclog(self, links: Sequence[LinkName]) -> None:
-        """Deliver together all that waited."""
+        """End a clog, and deliver all messages that it held at the same time."""
         for link in self._named(links):
             link.clogs -= 1
             if not link.clogs:

@@ -1,4 +1,5 @@
-"""The operators of a simulated cluster. Each asks the leader for one thing, again and again until it is done, as `bankctl` does.
+"""The operators of a simulated cluster. Each asks the leader for one thing, again and again until it is done, as
+`bankctl` does.
 
 Limits: an operator asks every node that believes it leads. Its requests are neither late nor lost.
 """
@@ -38,7 +39,7 @@ class Operator(ABC):
 
 
 class MemberOperator(Operator):
-    """Wants a membership change, until another operator wants the opposite.
+    """Asks for a membership change, until it is done or another operator asks for the opposite.
 
     It identifies a node that is to be added by the data directory with which it runs at that moment, as gossip does.
     """
@@ -74,7 +75,7 @@ class MemberOperator(Operator):
 
 
 class VersionOperator(Operator):
-    """Wants the cluster version to be raised."""
+    """Asks the leader to raise the cluster version."""
 
     def _ask_leaders(self, for_ns: int) -> None:
         for node in self._nodes.values():

@@ -1,4 +1,4 @@
-"""How a simulated process chooses its peers, with the product's own address book and handshake (node/tasks/acceptor.py, links.py)."""
+"""Decide which peers a simulated process accepts, with the product's own address book and handshake checks."""
 
 from collections.abc import Callable, Collection
 from typing import Final
@@ -19,7 +19,9 @@ def address_of(node: NodeId) -> str:
 
 
 class Peers:
-    """`believed_starts`: how often this node has started, as its peers say. It outlives the process."""
+    """The peers of one process. `believed_starts` has how often each peer says that this node has started. It outlives
+    the process.
+    """
 
     def __init__(
         self,
@@ -45,7 +47,7 @@ class Peers:
 
     @property
     def directory_ids(self) -> dict[NodeId, DirectoryId]:
-        """The data directory of each member that this node knows, and its own."""
+        """The ids of this node's data directory, and of those of the members that it knows."""
         return {**self._book.known_directory_ids(), self._name: self._identity.directory_id}
 
     def hello(self) -> Hello:
@@ -97,7 +99,7 @@ class Peers:
         self.follow_members()
 
     def handle_refusal(self, by: NodeId, refusal: Refusal, ours: Hello) -> None:
-        """A peer refuses this node.
+        """Handle a peer's refusal of this node.
 
         Raises:
           MustRefill: the data directory is an older copy.

@@ -77,7 +77,7 @@ class Host(Protocol):
 
 @attrs.frozen(eq=False)
 class ReplyTo:
-    """Where the answer to one call goes."""
+    """Says where the answer to one call goes. Each call has an object of its own."""
 
     answer: Callable[[Result], None]
 
@@ -94,7 +94,7 @@ class ForwardedCall:
 
 
 class Process:
-    """It is both the `Driver` and the `EffectHandler` of its turns."""
+    """A running node. It is both the `Driver` and the `EffectHandler` of its turns."""
 
     def __init__(
         self, machine: Host, context: Context, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int]
@@ -159,7 +159,7 @@ class Process:
     # Events and calls
 
     def receive(self, event: Event) -> None:
-        """Take an event from the network. Its turn is taken immediately, unless events wait for others on this machine."""
+        """Take an event from the network, and step it immediately unless events wait for others on this machine."""
         if isinstance(event, PeerUnreachable):
             self._forwarded[event.peer].connection_lost()
         if self._turn_is_due or self._machine.turn_ns:

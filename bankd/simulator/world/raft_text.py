@@ -1,8 +1,7 @@
-"""What Raft does, in words: one line for each message, write and event. Traces and golden transcripts use the same ones.
+"""Describe each message, write and event of Raft in one line. Traces and golden transcripts use the same lines.
 
-n1->n3 append@2 after 1@1: 2@2, commit 1      index@term; after a node or a message: its term
-n3 writes #4: term 2 vote none, 2@2           the fourth write
-n3 sends after #4: n3->n1 append-response@2 accepted, match 2
+n1->n3 append@2 after 1@1: 2@2, commit 1      index@term; after a node or a message: its term n3 writes #4: term 2 vote
+none, 2@2           the fourth write n3 sends after #4: n3->n1 append-response@2 accepted, match 2
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -112,7 +111,7 @@ def show_entries(entries: Iterable[Entry]) -> str:
 
 
 def show_configuration(configuration: Configuration) -> str:
-    """Voters, in the joint case those of both halves; after "+" the learners. The cluster version if it is not 1."""
+    """Show the voters, of both halves in a joint configuration, then "+" and the learners, then a version above 1."""
     halves = [half for half in (configuration.voters_outgoing, configuration.voters) if half]
     voters = " and ".join(" ".join(sorted(half)) for half in halves) or "none"
     version = "" if configuration.version == 1 else f" version {configuration.version}"

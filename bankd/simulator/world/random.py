@@ -1,10 +1,10 @@
-"""The random numbers of the simulator, which never change: the same seed must give the same run in every Python.
+"""The simulator has its own random numbers, because a seed must give the same run in every version of Python.
 
-Each purpose has a stream of its own ("link n1>n2", "disk n3"), named after the seed and the purpose. So a plan with one fault less has the same
-draws everywhere else. The numbers are those of splitmix64 (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA
-2014), starting at a hash of seed and name.
+Each purpose has a stream of its own ("link n1>n2", "disk n3"), named after the seed and the purpose. So a plan with one
+fault less has the same draws everywhere else. The numbers are those of splitmix64 (Steele, Lea and Flood, "Fast
+Splittable Pseudorandom Number Generators", OOPSLA 2014), starting at a hash of seed and name.
 
-Limits: 64 bits of state. That is enough to draw faults, and not for secrets.
+Limits: a stream has 64 bits of state. That is enough to draw faults, but not to make secrets.
 """
 
 import hashlib
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 PPM: Final = 1_000_000
 _MASK: Final = 2**64 - 1
-_STEP: Final = 0x9E3779B97F4A7C15  # 2**64 divided by the golden ratio, odd
+_STEP: Final = 0x9E3779B97F4A7C15  # This is 2**64 divided by the golden ratio, and it is odd.
 
 
 class Stream:
@@ -34,23 +34,23 @@ class Stream:
         return state ^ (state >> 31)
 
     def below(self, bound: int) -> int:
-        """0 <= n < bound, evenly distributed."""
+        """Return a number n with 0 <= n < bound. All are equally likely."""
         assert bound > 0, f"nothing is below {bound}"
         return self.u64() * bound >> 64
 
     def between(self, low: int, high: int) -> int:
-        """low <= n <= high."""
+        """Return a number n with low <= n <= high."""
         return low + self.below(high - low + 1)
 
     def chance(self, ppm: int) -> bool:
-        """True in `ppm` of a million draws. It always draws one number."""
+        """Return True in `ppm` of a million calls. This draws one number whatever the odds are."""
         return self.u64() * PPM >> 64 < ppm
 
     def pick(self, sequence: Sequence[T]) -> T:
         return sequence[self.below(len(sequence))]
 
     def shuffled(self, sequence: Sequence[T]) -> list[T]:
-        """The same items in a random order (Fisher and Yates)."""
+        """Return the same items in a random order (the Fisher-Yates shuffle)."""
         items = list(sequence)
         for last in range(len(items) - 1, 0, -1):
             other = self.below(last + 1)

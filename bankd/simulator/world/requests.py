@@ -1,4 +1,4 @@
-"""The calls of a plan, translated: into requests as nodes receive them, and into records of a history."""
+"""Translate the calls of a plan into the requests that nodes receive, and into the records of a history."""
 
 from typing import Final, assert_never
 
@@ -20,7 +20,7 @@ _INVALID_REVERSAL: Final = TransferStatus.COMMITTED_INVALID_REVERSAL
 
 
 def resolved(request: Request, seen_index: LogIndex) -> Request:
-    """`seen_index`: the highest index that the client knows, for reads of its own writes."""
+    """Let a read of the client's own writes ask for `seen_index`, the highest index that the client knows."""
     if isinstance(request, Balance | OutcomeOf) and isinstance(request.mode, AtLeast):
         return attrs.evolve(request, mode=AtLeast(seen_index))
     return request
@@ -44,14 +44,16 @@ def encoded(request: Request) -> tuple[Method, bytes]:
 
 @attrs.define(eq=False)
 class HistoryRecorder:
-    """Records all calls in their order, also those without an answer.
+    """Records all calls in their order, including those without an answer.
 
-    Limits: a history has no memos, references and reversals. If a transfer differs from the recorded one by them alone, or is refused as a
-    reversal, the history says that its outcome is unknown. The judges know better (`judges.bank`).
+    Limits: a history has no memos, references and reversals. If a transfer differs from the recorded one by them alone,
+    or is refused as a reversal, the history says that its outcome is unknown. The judges check these transfers instead
+    (`judges.state.bank`).
     """
 
     history: list[Record] = attrs.field(factory=list)
-    _places: dict[int, int] = attrs.field(factory=dict)  # of calls in progress, by their numbers
+    # This maps the number of a call in progress to its place in the history.
+    _places: dict[int, int] = attrs.field(factory=dict)
 
     def called(self, now_ns: int, client: int, number: int, request: Request) -> None:
         self._places[number] = len(self.history)
@@ -61,7 +63,7 @@ class HistoryRecorder:
         self.history.append(Record(client, operation, now_ns))
 
     def answered(self, now_ns: int, number: int, result: Result | None) -> LogIndex:
-        """Record the end of a call. None: the outcome is unknown. Returns the log index of the answer, or 0."""
+        """Record the end of a call, whose result is None if it is unknown. Return the answer's log index, or 0."""
         place = self._places.pop(number)
         if result is None or _is_about_texts(result):
             return LogIndex(0)

@@ -1,13 +1,13 @@
-"""What happened in a run, in words, and a digest of it.
+"""Describe what happens in a run, and compute a digest of it.
 
    time (s)  world n1    n2    clients
    0.812340        n1->n2 append@4 after 1@4: 2@4, commit 1
    0.815020              n2 writes #3: 2@4
    0.902117                    c1.7 move t17 a1 a2 500
 
-A note is indented to the column of its node (`raft_text` explains the words). Each column keeps its own last notes, so a busy node does
-not displace those of a quiet one. Heartbeats are not shown, because they would fill the page. The digest covers all notes, and a few
-numbers of every turn: equal plans give equal digests, in every process.
+A note is indented to the column of its node (`raft_text` explains the words). Each column keeps its own last notes, so
+a busy node does not displace those of a quiet one. Heartbeats are not shown, because they would fill the page. The
+digest covers all notes, and a few numbers of every turn: equal plans give equal digests, in every process.
 """
 
 from collections import deque
@@ -31,17 +31,17 @@ from bankd.simulator.world.plans.text import fault_text, request_words
 from bankd.simulator.world.raft_text import show_event, show_message, show_persist
 from bankd.types import NodeId
 
-WORLD: Final = "world"  # the column of what happens to no single node
+WORLD: Final = "world"  # This column has what happens to no single node.
 CLIENTS: Final = "clients"
 COLUMN_WIDTH: Final = 6
-COLUMNS_MAX: Final = 12  # further ones are not indented any more
+COLUMNS_MAX: Final = 12  # Further columns are not indented any deeper.
 
-Note = tuple[int, int, str, str]  # its number, the time in ns, the column, the words
+Note = tuple[int, int, str, str]  # A note has a number, a time in nanoseconds, a column and a text.
 
 
 class Trace:
     def __init__(self, columns: Sequence[str], notes_kept: int = 40) -> None:
-        """`notes_kept`: by each column."""
+        """Each column keeps its last `notes_kept` notes."""
         self._notes: dict[str, deque[Note]] = {column: deque(maxlen=notes_kept) for column in (WORLD, *columns)}
         self._count = 0
         self._hash = blake2b(digest_size=8)
@@ -52,7 +52,7 @@ class Trace:
         self.count(now_ns, column, words)
 
     def count(self, *values: object) -> None:
-        """Let these change the digest."""
+        """Add these values to the digest."""
         self._hash.update(f"{values}\n".encode())
 
     @property
@@ -60,7 +60,7 @@ class Trace:
         return self._hash.hexdigest()
 
     def lines(self, among: Collection[str] | None = None) -> list[str]:
-        """The last notes of these columns and of the world, the oldest first. None: of all."""
+        """Return the last notes of the world and of these columns, or of all columns. The oldest comes first."""
         columns = [column for column in self._notes if among is None or column in among or column == WORLD]
         indents = {column: " " * COLUMN_WIDTH * min(place, COLUMNS_MAX) for place, column in enumerate(columns)}
         notes = sorted(note for column in columns for note in self._notes[column])
@@ -68,7 +68,7 @@ class Trace:
         return [head, *(f"{at_ns / 1e9:11.6f}  {indents[column]}{words}" for _, at_ns, column, words in notes)]
 
     def report(self, violation: Violation, step: int) -> str:
-        """What was violated, where and when, and the last notes."""
+        """Return a report that says what was violated, where and when, followed by the last notes."""
         where = f" on {violation.node}" if violation.node else ""
         head = f"{violation.invariant} violated{where} at {violation.at_ns / 1e9:.6f} s, step {step}: {violation.text}"
         return "\n".join([head, "", *self.lines(self._concerned(violation))])

@@ -1,7 +1,11 @@
-"""Draw nodes that are away for long, so that the others' logs become too short, and they need a snapshot.
+"""Draw long absences of nodes. The others delete their old log entries meanwhile, so these nodes need a snapshot.
 
-An absence is a crash or a partition of up to half the time. When it ends, and the snapshot is sent, another fault may happen: the receiver ends in the
-middle of a disk operation, or its disk is slow or full; senders end one after the other, or leadership is transferred; the connection is lost again.
+An absence is a crash or a partition that lasts up to half of the run. When it ends and the snapshot is sent, another
+fault may happen:
+
+- The receiver ends in the middle of a disk operation, or its disk is slow or full.
+- The senders end one after the other, or the leadership is transferred.
+- The receiver loses its connections again.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -20,8 +24,8 @@ from bankd.simulator.world.plans.plan import (
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
 
-ABSENCES_MAX: Final = 3  # of one run
-CUT_OFF_ONLY_PPM: Final = 350_000  # of runs with absences: no process ends
+ABSENCES_MAX: Final = 3  # A run has at most this many absences.
+CUT_OFF_ONLY_PPM: Final = 350_000  # In this share of the runs with absences, no absence ends a process.
 
 
 def draw_absences(
@@ -34,7 +38,7 @@ def draw_absences(
 
 
 def _absence(draw: Draw, *, no_ends: bool) -> Iterator[Fault]:
-    """One node is away, and another fault happens about when it returns."""
+    """Draw the absence of one node, and another fault at about the time when it returns."""
     stream, nodes = draw.stream, draw.stream.shuffled(draw.nodes)
     at_ns = stream.below(draw.safety_ns // 2)
     for_ns = stream.between(draw.safety_ns // 6, draw.safety_ns // 2)
@@ -46,7 +50,8 @@ def _absence(draw: Draw, *, no_ends: bool) -> Iterator[Fault]:
     yield from stream.pick(at_return)(draw, nodes, at_ns + for_ns + stream.below(draw.timeout_ns))
 
 
-AtReturn = Callable[[Draw, Sequence[NodeId], int], Iterator[Fault]]  # the first of the nodes was away
+# Such a function draws the fault that meets a returning node, which is the first of the nodes.
+AtReturn = Callable[[Draw, Sequence[NodeId], int], Iterator[Fault]]
 
 
 def nothing_else(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
@@ -66,14 +71,14 @@ def slow_again(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Faul
 
 
 def receiver_ends(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
-    """In the middle of a disk operation. Storing a snapshot needs a dozen."""
+    """End the receiver in the middle of a disk operation. Storing a snapshot takes about a dozen of them."""
     stream = draw.stream
     operations, for_ns = stream.between(1, CRASH_OPERATIONS_MAX), stream.between(1, 3 * draw.timeout_ns)
     yield Crash(at_ns, for_ns, nodes[0], power=stream.chance(PPM // 2), operations=operations)
 
 
 def sender_ends(draw: Draw, nodes: Sequence[NodeId], at_ns: int) -> Iterator[Fault]:
-    """Any node may send it, so one after the other ends."""
+    """End the other nodes one after the other, because any of them may be the sender."""
     for node in nodes[1:]:
         for_ns = draw.stream.between(1, draw.timeout_ns)
         yield Crash(at_ns, for_ns, node, power=draw.stream.chance(PPM // 2))

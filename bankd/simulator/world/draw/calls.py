@@ -1,9 +1,10 @@
-"""Draw the calls of the clients: few accounts, which are all busy, and ids that are used again.
+"""Draw the calls of the clients. They use few accounts, so that all are busy, and they reuse ids.
 
-One client opens each account at the beginning, and a few are opened again later. The other calls are spread evenly, or many clients call at the same
-moment, so that writes share an entry and reads share a round. Each run makes some of its calls during a fault or soon after. A transfer moves a little, or
-more than the balance. It may name an unknown account, or break a rule so that every node refuses it. Clients sometimes use an id again, with the same
-fields or with others (C03, M3).
+One client opens each account at the beginning, and a few are opened again later. The other calls are spread evenly, or
+many clients call at the same moment, so that writes share an entry and reads share a round. Each run makes some of its
+calls during a fault or soon after. A transfer moves a little, or more than the balance. It may name an unknown account,
+or break a rule so that every node refuses it. Clients sometimes use an id again, with the same fields or with others
+(C03, M3).
 """
 
 from collections.abc import Sequence
@@ -21,23 +22,25 @@ MS: Final = 1_000_000
 CLIENTS: Final = (1, 2, 4, 8, 30, 100, 100, 100)
 ACCOUNTS: Final = (2, 3, 6, 20)
 OPERATIONS: Final = (50, 300, 1_000, 2_000)
-SHORT_NS: Final = 20_000_000_000  # a shorter run has proportionally fewer calls
+SHORT_NS: Final = 20_000_000_000  # A run that is shorter than this has proportionally fewer calls.
 ROWS_MAX: Final = (1, 1, 1, 5, 60)
 BALANCES: Final = (0, 100, 10_000, BALANCE_MAX // 3)
-OPENING_NS: Final = 200 * MS  # all accounts are opened by then
-CROWD_PPM: Final = 700_000  # of runs
-CROWDS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # within which all clients call
-AT_FAULTS_PPM: Final = (200_000, 500_000, 700_000, 950_000)  # of calls are made during a fault, by run
+OPENING_NS: Final = 200 * MS  # The calls that open the accounts begin before this time.
+CROWD_PPM: Final = 700_000  # In this share of the runs, the clients call in crowds.
+CROWDS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # All clients of a crowd call within one of these times.
+# Each run picks one of these as the share of its calls that are made during a fault.
+AT_FAULTS_PPM: Final = (200_000, 500_000, 700_000, 950_000)
 AFTER_FAULT_NS: Final = 500 * MS
 
 OPENS_AGAIN_PPM: Final = 20_000
-MOVE_PPM: Final = (300_000, 700_000, 950_000)  # of the operations, by run; the rest are reads
+# Each run picks one of these as its share of transfers. The other calls are reads.
+MOVE_PPM: Final = (300_000, 700_000, 950_000)
 UNKNOWN_ACCOUNT_PPM: Final = 20_000
-SAME_ACCOUNT_PPM: Final = 50_000  # of calls
+SAME_ACCOUNT_PPM: Final = 50_000  # About this share of the calls has a row whose target may be its source.
 REUSES_ID_PPM: Final = (0, 20_000, 200_000)
 SAME_FIELDS_PPM: Final = 500_000
 
-ROWS_REMEMBERED_MAX: Final = 64  # that may be used again
+ROWS_REMEMBERED_MAX: Final = 64  # The ids of this many rows are kept for reuse.
 UNKNOWN_ACCOUNT: Final = AccountId("nobody")
 
 assert max(ROWS_MAX) <= BATCH_TRANSFERS_MAX
@@ -48,9 +51,9 @@ Row = tuple[TxId, AccountId, AccountId, int]
 def draw_operations(
     stream: Stream, safety_ns: int, faults: Sequence[Fault] = (), count_max: int | None = None
 ) -> tuple[int, tuple[Operation, ...]]:
-    """The number of clients, and their calls in the order of their times.
+    """Return the number of clients, and their calls in the order of their times.
 
-    `count_max`: at most so many calls, openings at the beginning not counted. None: no limit.
+    If `count_max` is given, there are at most that many calls besides those that first open the accounts.
     """
     clients = stream.pick(CLIENTS)
     caller = Caller(stream, [AccountId(f"a{number}") for number in range(stream.pick(ACCOUNTS))])
@@ -67,7 +70,7 @@ def draw_operations(
 def draw_times(
     stream: Stream, count: int, clients: int, faults: Sequence[Fault], safety_ns: int
 ) -> list[tuple[int, int]]:
-    """When each client calls, at any time or during faults."""
+    """Draw a time and a client for each call. Some times fall anywhere in the run, and the others into faults."""
     at_faults_ppm = stream.pick(AT_FAULTS_PPM) if faults else 0
 
     def time() -> int:
@@ -99,7 +102,7 @@ class Caller:
     rows_max: int = 1
     move_ppm: int = 0
     reuses_id_ppm: int = 0
-    _rows: list[Row] = attrs.field(factory=list)  # sent before
+    _rows: list[Row] = attrs.field(factory=list)  # These rows were sent before.
     _ids: int = 0
 
     def __attrs_post_init__(self) -> None:
@@ -142,12 +145,12 @@ class Caller:
         return UNKNOWN_ACCOUNT if self.stream.chance(UNKNOWN_ACCOUNT_PPM) else self.stream.pick(self.accounts)
 
     def target(self, source: AccountId) -> AccountId:
-        """Seldom the same account: nodes refuse a whole call with such a row."""
+        """Draw a target. It is seldom the source, because nodes refuse a whole call that has such a row."""
         others = [account for account in self.accounts if account != source]
         return self.account() if self.stream.chance(SAME_ACCOUNT_PPM // self.rows_max) else self.stream.pick(others)
 
     def amount(self) -> int:
-        """Sometimes more than the balance."""
+        """Draw an amount, which sometimes exceeds the balance."""
         return self.stream.between(1, max(1, self.stream.pick((10, self.balance_max // 4, self.balance_max))))
 
     def new_id(self) -> TxId:

@@ -1,14 +1,16 @@
-"""Draw damaged disks: those of one minority of a run, as often as possible, while the others lose nothing.
+"""Draw damage to the disks of one minority. It happens often, while the other nodes lose nothing.
 
-    rot            flipped bits in any file: log, snapshots, identity, the copy of term and vote, known peers
-    older copies   a directory is replaced by a copy from before the node's last start but one, or earlier
-    wipes          a directory is emptied
+- Rot flips bits in any file: the log, snapshots, the identity, the copy of term and vote, and the known peers.
+- An older copy replaces a directory. It was taken before the node's latest start.
+- A wipe empties a directory.
 
-Most runs have one of these kinds. A node whose directory was replaced or emptied must not be accepted as if nothing had happened, and that depends on what
-its peers remember. So such a run begins with a time without other faults except rot. All nodes connect with each other then, and those whose directories
-will be replaced start once more. A node that rots in this time keeps its directory. What peers cannot detect is not drawn (tests/FAULTS.md, D09 and D10).
+Most runs have one of these kinds. Peers must not accept a node whose directory was replaced or emptied as if nothing
+had happened, and they can notice that only if they remember the node. So such a run begins with a quiet time, in which
+there is no other fault than rot. All nodes connect with each other then, and those whose directories will be replaced
+restart once. A node that rots in this time gets no older copy. Damage that peers cannot detect is not drawn
+(tests/FAULTS.md, D09 and D10).
 
-A run has only one minority with damaged disks. So a majority has all that was acknowledged, and refills the others.
+Only one minority of a run has damaged disks. So a majority has all acknowledged entries, and refills the others.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,26 +22,27 @@ from bankd.simulator.world.plans.plan import Crash, Fault, OlderCopy, Rot, Wipe
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
 
-ROTS_MAX: Final = 10  # of one node
-SOON: Final = 10  # the node starts again within this part of the run
-REPLACED_MAX: Final = 3  # times, for one directory
-CONNECTED: Final = 4  # all nodes have connected with each other after this part of the run
+ROTS_MAX: Final = 10  # The disk of one node rots at most this many times.
+SOON: Final = 10  # A damaged node starts again within the run's length divided by this.
+REPLACED_MAX: Final = 3  # One directory is replaced or emptied at most this many times.
+CONNECTED: Final = 4  # The quiet time is the run's length divided by this.
 
 
 @attrs.frozen
 class Damage:
-    """`faults`, and no others before `quiet_ns`."""
+    """The faults that damage disks. No other fault may begin before `quiet_ns`."""
 
     faults: tuple[Fault, ...] = ()
     quiet_ns: int = 0
 
     def among(self, others: Iterable[Fault]) -> tuple[Fault, ...]:
-        """All the faults of the run, in the order of their times."""
+        """Return these faults and those of the others that may happen, in the order of their times."""
         every = [*self.faults, *(fault for fault in others if fault.at_ns >= self.quiet_ns)]
         return tuple(sorted(every, key=lambda fault: fault.at_ns))
 
 
-Kind = Callable[[Stream, NodeId, int], Iterator[Fault]]  # of one node, in a run of so many nanoseconds
+# Such a function draws the damage to one node, given the length of the run in nanoseconds.
+Kind = Callable[[Stream, NodeId, int], Iterator[Fault]]
 
 
 def rots(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
@@ -48,7 +51,7 @@ def rots(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
 
 
 def older_copies(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
-    """Copies are taken while the node runs, or while it is down."""
+    """Restart the node, and later replace its directory by copies from before that start."""
     quiet_ns = safety_ns // CONNECTED
     at_ns, for_ns = stream.between(quiet_ns // 4, quiet_ns // 2), stream.between(1, quiet_ns // 4)
     yield Crash(at_ns, for_ns, node, power=stream.chance(PPM // 2))
@@ -75,16 +78,16 @@ KINDS: Final[tuple[tuple[Kind, ...], ...]] = (
 
 
 def draw_lost_disk(stream: Stream, nodes: Sequence[NodeId], safety_ns: int) -> Damage:
-    """One node's directory is emptied, once or several times."""
+    """Draw one node whose directory is emptied, once or several times."""
     return Damage(tuple(wipes(stream, stream.pick(nodes), safety_ns)), safety_ns // CONNECTED)
 
 
 def draw_damage(stream: Stream, minority: Sequence[NodeId], safety_ns: int) -> Damage:
-    """What happens to the disks of these nodes."""
+    """Draw what happens to the disks of these nodes."""
     kinds = stream.pick(KINDS)
     faults = tuple(fault for node in minority for kind in kinds for fault in kind(stream, node, safety_ns))
     quiet_ns = 0 if kinds == (rots,) else safety_ns // CONNECTED
-    # If a start fails because of rot, the others do not meet the node in it.
+    # If rot makes a start fail, the peers never see that start, and cannot detect an older copy.
     unmet = {fault.node for fault in faults if isinstance(fault, Rot) and fault.at_ns < quiet_ns}
     noticed = (fault for fault in faults if not (isinstance(fault, OlderCopy) and fault.node in unmet))
     return Damage(tuple(noticed), quiet_ns)

@@ -1,7 +1,7 @@
-"""Draw the faults of a run: which kinds, how many of each, when, and how long in election timeouts.
+"""Draw the faults of a run: which kinds, how many of each, when, and for how long.
 
-Each kind has a random stream that is named after its function. So one kind less leaves the others as they were, and a function with another name draws
-other faults.
+Each kind has a random stream that is named after its function. So leaving out one kind does not change the others, but
+renaming a function changes the faults that it draws.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -32,23 +32,24 @@ from bankd.types import NodeId
 
 S: Final = 1_000_000_000
 
-KIND_PPM: Final = 250_000  # of runs have a kind of fault
-QUIET_RUN_PPM: Final = 50_000  # of runs have only nodes that stay down and damaged disks
-FAULTS_MAX: Final = (1, 3, 10, 30)  # of one kind
-LENGTHS: Final = (100_000, 500_000, 1_200_000, 3_000_000, 8_000_000)  # at most, in millionths of an election timeout
+KIND_PPM: Final = 250_000  # Each kind of fault occurs in this share of the runs.
+QUIET_RUN_PPM: Final = 50_000  # This share of the runs draws none of the kinds below.
+FAULTS_MAX: Final = (1, 3, 10, 30)  # One of these limits the number of faults of a kind.
+# One of these limits how long the faults of a kind last, in millionths of an election timeout.
+LENGTHS: Final = (100_000, 500_000, 1_200_000, 3_000_000, 8_000_000)
 FOREVER_NS: Final = 3_600 * S
 
 STORM_LOSS_PPM: Final = 500_000
 STORM_DUPLICATE_PPM: Final = 300_000
 JUMPS_NS_MAX: Final = (10 * S, 3_600 * S, 365 * 86_400 * S)
-CRASH_OPERATIONS_MAX: Final = 40  # a new segment needs a dozen
-TURMOIL_MAX: Final = 60  # faults, one after the other
+CRASH_OPERATIONS_MAX: Final = 40  # For comparison, a new log segment takes about a dozen disk operations.
+TURMOIL_MAX: Final = 60  # `turmoil` draws at most this many faults in a row.
 SLEEPERS_MAX: Final = 30
 
 
 @attrs.define(eq=False)
 class Draw:
-    """What the faults of one kind are drawn from."""
+    """The random stream and the limits for the faults of one kind."""
 
     stream: Stream
     nodes: Sequence[NodeId]
@@ -58,7 +59,7 @@ class Draw:
     faults_max: Sequence[int] = FAULTS_MAX
 
     def times(self) -> Iterator[tuple[int, int]]:
-        """When the faults begin, and how long they last."""
+        """Draw the start and the duration of each fault."""
         length_ns_max = self.timeout_ns * self.stream.pick(self.lengths) // PPM
         for _ in range(self.stream.between(1, self.stream.pick(self.faults_max))):
             yield self.stream.below(self.safety_ns), self.stream.between(1, length_ns_max)
@@ -67,14 +68,14 @@ class Draw:
         return self.stream.pick(self.nodes)
 
     def links(self) -> tuple[Link, ...]:
-        """The links of one shape of partition."""
+        """Draw a shape of partition, and return the links that it cuts."""
         if len(self.nodes) == 1:
-            return ()  # there is no other node
+            return ()  # A single node has no links.
         shape = self.stream.pick((isolated, halves, halves, one_way, bridge, some_links))
         return tuple(shape(self.stream.shuffled(self.nodes), self.stream))
 
 
-# Shapes of partitions, over nodes in a drawn order
+# The following functions are the shapes of partitions. They get the nodes in a random order.
 
 
 def isolated(nodes: Sequence[NodeId], stream: Stream) -> Iterator[Link]:
@@ -172,8 +173,9 @@ def hung_disks(draw: Draw) -> Iterator[Fault]:
 
 
 def turmoil(draw: Draw) -> Iterator[Fault]:
-    """One node after the other is isolated or loses power, sometimes all of them. So leaders change before their logs are equal again (paper
-    5.4.2, figure 8). Each fault lasts about as long as an election."""
+    """One node after the other is isolated or loses power, sometimes all of them. So leaders change before their logs
+    are equal again (paper 5.4.2, figure 8). Each fault lasts about as long as an election.
+    """
     stream, timeout_ns = draw.stream, draw.timeout_ns
     at_ns = stream.below(draw.safety_ns)
     for _ in range(stream.between(5, TURMOIL_MAX)):
@@ -188,8 +190,10 @@ def turmoil(draw: Draw) -> Iterator[Fault]:
 
 
 def sleepers(draw: Draw) -> Iterator[Fault]:
-    """One node after the other is suspended until the others have a new leader, and does not hear from them for a while when it continues. It has
-    counted no ticks, and may believe that it still leads (P02). Sometimes it then receives answers to old messages (R03)."""
+    """One node after the other is suspended until the others have a new leader, and does not hear from them for a while
+    when it continues. It has counted no ticks, and may believe that it still leads (P02). Sometimes it then receives
+    answers to old messages (R03).
+    """
     stream, timeout_ns = draw.stream, draw.timeout_ns
     at_ns = stream.below(draw.safety_ns)
     for _ in range(stream.between(5, SLEEPERS_MAX)):
@@ -228,13 +232,14 @@ CONTINUING: Final[tuple[Kind, ...]] = (
     partitions, flapping, clogs, storms, freezes, hand_overs, clock_jumps, slow_disks, hung_disks,
 )  # fmt: skip
 ENDING: Final[tuple[Kind, ...]] = (kills, power_losses, crashes_in_writes, outages, full_disks, failing_disks)
-COMBINED: Final[tuple[Kind, ...]] = (turmoil, sleepers, wrong_leaders)  # which single faults seldom produce
+# These kinds draw sequences that independent faults seldom produce.
+COMBINED: Final[tuple[Kind, ...]] = (turmoil, sleepers, wrong_leaders)
 
 
 def draw_faults(
     stream: Stream, nodes: Sequence[NodeId], stays_down: Sequence[NodeId], product: ProductOptions, safety_ns: int
 ) -> tuple[Fault, ...]:
-    """The faults of a run, in the order of their times."""
+    """Draw the faults of a run, and return them in the order of their times."""
     faults = list(_leaving(stream, stays_down, safety_ns))
     if stream.chance(QUIET_RUN_PPM):
         return tuple(faults)

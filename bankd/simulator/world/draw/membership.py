@@ -1,7 +1,8 @@
 """Draw membership changes: nodes that join, learners that become voters, members that leave or are replaced.
 
-An operator asks for one change after the other. Some follow before the last one is done, and some have so little time that they remain unfinished. Most changes
-make sense after those before them. Others are arbitrary, and may be refused. A node that lost its disk is removed, and added again under its old name.
+An operator asks for one change after the other. Some follow before the last one is done, and some have so little time
+that they remain unfinished. Most changes make sense after those before them. Others are arbitrary, and may be refused.
+A node that lost its disk is removed, and added again under its old name.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,12 +17,12 @@ from bankd.types import NodeId
 JOINING_MAX: Final = 3
 NODES_MAX: Final = 9
 CHANGES_MAX: Final = (3, 10, 30)
-LENGTHS: Final = (3, 10, 30, 100)  # of time for one change at most, in election timeouts
-GAPS: Final = (1, 5, 20)  # between two changes at most, in election timeouts
+LENGTHS: Final = (3, 10, 30, 100)  # One of these limits the time for a change, in election timeouts.
+GAPS: Final = (1, 5, 20)  # One of these limits the time between two changes, in election timeouts.
 VOTERS_MIN: Final = (1, 2, 3, 3, 3, 3)
-ARBITRARY_PPM: Final = 150_000  # of changes are arbitrary
-RETURN: Final = 40  # election timeouts, to remove or to add a node that lost its disk
-LEARNER_PPM: Final = 300_000  # of nodes that are added
+ARBITRARY_PPM: Final = 150_000  # This share of the changes ignores the present roles of the nodes.
+RETURN: Final = 40  # An operator tries for this many election timeouts to remove or add a node that lost its disk.
+LEARNER_PPM: Final = 300_000  # This share of the added nodes become learners.
 
 
 @attrs.define(eq=False)
@@ -35,7 +36,7 @@ class Roles:
 
 
 def draw_joining(stream: Stream, founders: Sequence[NodeId]) -> tuple[NodeId, ...]:
-    """Nodes that run, but are not members yet."""
+    """Draw the nodes that run, but are not members yet."""
     count = min(stream.between(1, JOINING_MAX), NODES_MAX - len(founders))
     return tuple(NodeId(f"n{number}") for number in range(len(founders) + 1, len(founders) + count + 1))
 
@@ -48,7 +49,7 @@ def draw_changes(
     product: ProductOptions,
     safety_ns: int,
 ) -> tuple[Fault, ...]:
-    """One change after the other, and those for nodes that lost their disks."""
+    """Draw a sequence of changes, and the changes that bring back nodes that lost their disks."""
     timeout_ns = product.election_timeout_ns
     roles = Roles([*founders], [], [*joining], stream.pick(VOTERS_MIN))
     gap_ns_max = min(timeout_ns * stream.pick(GAPS), safety_ns // 4)

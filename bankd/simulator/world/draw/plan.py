@@ -1,16 +1,19 @@
 """Draw a plan from a seed: every run gets its own mix of faults.
 
-Swarm testing (Groce et al., "Swarm Testing", ISSTA 2012): runs that leave out most kinds of faults and have many of the others find more than runs with
-all of them. So each kind of fault is on or off, each range is drawn from a few very different ones, and durations are multiples of the election timeout.
+This is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012). Runs that leave out most kinds of faults, and have
+many faults of the other kinds, find more bugs than runs with all kinds. So each kind of fault is on or off, each range
+is drawn from a few very different ones, and durations are multiples of the election timeout.
 
-The product promises to survive everything that is drawn (docs/guarantees.md). Disks are damaged (`draw_damage`), and nodes stay down, in one minority of a
-run. Older copies and empty directories are drawn only where the other nodes can detect them: they have met the node in a start that its directory does
-not know (D09, D10).
+The product promises to survive everything that is drawn (docs/guarantees.md). Only one minority of a run has damaged
+disks (`damage.py`) or stays down. Older copies and empty directories are drawn only where the other nodes can detect
+them: they have met the node in a start that its directory does not know (D09, D10).
 
-Most runs take snapshots, many of them far more often than an operator would. So logs become short, and nodes that were away need a snapshot.
+Most runs take snapshots, many of them far more often than an operator would. So logs become short, and nodes that were
+away need a snapshot.
 
-After the repair delays and slow syncs continue, with limits that leave enough time to make progress in ten election timeouts (V1). In a run with *tight*
-limits a follower gets little more than one entry at a time. So such a run has few calls, and fast messages that are seldom lost.
+After the repair, delays and slow syncs continue, with limits that leave enough time to make progress in ten election
+timeouts (V1). In a run with *tight* limits a follower gets little more than one entry at a time. So such a run has few
+calls, and fast messages that are seldom lost.
 """
 
 from collections.abc import Sequence
@@ -46,8 +49,8 @@ READS_WAITING_MAX: Final = (1, 3, 1_024, 1_024)
 APPENDS_BYTES_MAX: Final = (2_000, 10_000, 1 << 20, 1 << 20)
 WINDOWS_MESSAGES_MAX: Final = (8, 64, 64)
 WINDOWS_BYTES_MAX: Final = (50_000, 16 << 20)
-TIGHT_PPM: Final = 150_000  # of runs
-TIGHT_APPENDS_BYTES_MAX: Final = (1, 1, 200, 1_000)  # with the first, an append has one entry
+TIGHT_PPM: Final = 150_000  # This share of the runs has tight limits.
+TIGHT_APPENDS_BYTES_MAX: Final = (1, 1, 200, 1_000)  # With a limit of 1, each append has a single entry.
 TIGHT_WINDOWS_MESSAGES_MAX: Final = (1, 1, 2, 5, 64)
 TIGHT_WINDOWS_BYTES_MAX: Final = (1, 1_000, 16 << 20)
 TIGHT_LOSS_PPM_MAX: Final = 20_000
@@ -57,30 +60,34 @@ ODDS_PPM: Final = (0, 0, 0, 1_000, 20_000, 100_000)
 DRIFTS_PPM: Final = (0, 0, 200, 10_000, 100_000)
 TURNS_NS: Final = (0, 100 * US, 2 * MS, 20 * MS)
 WALL_OFFSETS_NS: Final = (0, 0, 50 * MS, 3_600 * S)
-WRONG_CLOCKS_PPM: Final = 400_000  # of runs have a minority of clocks that are much further off
+WRONG_CLOCKS_PPM: Final = 400_000  # In this share of the runs, a minority of the clocks is much further off.
 WRONG_CLOCKS_NS_MAX: Final = (20 * S, 31 * 86_400 * S, 3_650 * 86_400 * S)
 SYNCS_NS_MAX: Final = (200 * US, 2 * MS, 2 * MS, 20 * MS)
 SLOW_SYNCS_PPM: Final = (0, 0, 2_000, 50_000)
-SLOW_SYNC_FACTOR_MAX: Final = 100  # see DiskOdds
+SLOW_SYNC_FACTOR_MAX: Final = 100  # A slow sync takes up to this many times as long (`DiskOdds`).
 
-ENCODED_PPM: Final = 125_000  # of runs encode and decode messages
-PROMPT_PPM: Final = 250_000  # of nodes take a turn for every event
-SNAPSHOTS_PPM: Final = 670_000  # of runs
+ENCODED_PPM: Final = 125_000  # This share of the runs encodes and decodes its messages.
+PROMPT_PPM: Final = 250_000  # This share of the nodes takes a turn for every event.
+SNAPSHOTS_PPM: Final = 670_000  # This share of the runs takes snapshots often.
 SNAPSHOTS_EVERY: Final = (3, 10, 30, 100, 300)
 SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)
 SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
 SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
-HISTORY_FILES_ROWS: Final = (20, 60, 300)  # so that most runs of the new program have many files
-SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)  # mostly none for a file, or no log would grow long
-ABSENCES_PPM: Final = 750_000  # of runs with snapshots: nodes are away for long
-DAMAGED_PPM: Final = 350_000  # of runs: the disks of a minority are damaged
-CHANGES_PPM: Final = 400_000  # of runs: members change
-LOST_DISK_PPM: Final = 250_000  # of these: a node loses its disk, and is removed and added again
-STAYING_DOWN_PPM: Final = 300_000  # of runs: a minority stays down
+HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs of the new program have many.
+# In most runs a full history file causes no snapshot. Otherwise no log would grow long.
+SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)
+ABSENCES_PPM: Final = 750_000  # In this share of the runs with snapshots, nodes are away for long.
+DAMAGED_PPM: Final = 350_000  # In this share of the runs, the disks of a minority are damaged.
+CHANGES_PPM: Final = 400_000  # In this share of the runs, the members change.
+LOST_DISK_PPM: Final = 250_000  # In this share of those runs, a node loses its disk, and is removed and added again.
+STAYING_DOWN_PPM: Final = 300_000  # In this share of the runs, a minority stays down.
 
 
 def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_NS) -> Plan:
-    """The plan of this seed, the same in every process until the `draw_*` modules change. `nodes_count` None: drawn."""
+    """Return the plan of a seed. Without `nodes_count`, the number of nodes is drawn too.
+
+    The plan is the same in every process, until the modules of this folder change.
+    """
     stream = Stream(seed, "swarm")
     drawn_count = stream.pick(NODES)
     nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
@@ -169,7 +176,7 @@ def draw_limits(stream: Stream, *, tight: bool) -> Limits:
 
 
 def draw_network(product: ProductOptions, stream: Stream, *, tight: bool) -> NetworkOdds:
-    # The slowest single message takes ten times its link's typical delay: half an election timeout at most.
+    # The slowest message takes ten times its link's typical delay, and that must not exceed half an election timeout.
     slowest_ns = product.election_timeout_ns // (200 if tight else 20)
     delay_ns_max = min(stream.pick((500 * US, 2 * MS, 5 * MS, 50 * MS)), slowest_ns)
     return NetworkOdds(
@@ -184,9 +191,9 @@ def draw_network(product: ProductOptions, stream: Stream, *, tight: bool) -> Net
 
 def draw_disk(product: ProductOptions, stream: Stream) -> DiskOdds:
     slow_sync_ppm = stream.pick(SLOW_SYNCS_PPM)
-    # A new segment takes three, and a leader whose disk does nothing for an election timeout steps down.
+    # A new segment takes three syncs, and a leader steps down if its disk completes nothing for an election timeout.
     sync_ns_max = min(stream.pick(SYNCS_NS_MAX), product.election_timeout_ns // 6)
-    if slow_sync_ppm:  # the slowest takes half an election timeout at most
+    if slow_sync_ppm:  # The slowest sync must not exceed half an election timeout.
         sync_ns_max = min(sync_ns_max, product.election_timeout_ns // (2 * SLOW_SYNC_FACTOR_MAX))
     return DiskOdds(
         write_ns_max=stream.pick((20 * US, 100 * US, 1 * MS)), sync_ns_max=sync_ns_max, slow_sync_ppm=slow_sync_ppm
@@ -222,6 +229,6 @@ def with_wrong_clocks(
 
 
 def draw_minority(nodes: tuple[NodeId, ...], stream: Stream) -> tuple[NodeId, ...]:
-    """At least one node if there are three, and so few that the others are a majority."""
+    """Draw so few nodes that the others are a majority, but at least one if there are three or more."""
     spare = (len(nodes) - 1) // 2
     return tuple(sorted(stream.shuffled(nodes)[: stream.between(min(1, spare), spare)]))

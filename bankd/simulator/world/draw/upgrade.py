@@ -1,15 +1,19 @@
-"""Draw upgrades: nodes get the new program while the cluster serves, and operators raise the cluster version (`core.versions`).
+"""Draw upgrades: nodes get the new program while the cluster serves, and operators raise the cluster version.
 
-    new            all nodes run the new program. The leader raises the version by itself, before the first write
-    upgraded       the nodes get the new program one after the other, or nearly together, and operators ask for the raise
-    unfinished     the same without a raise, so old and new programs work together until the end
+There are three kinds of runs:
 
-In all of them nodes may go back to the old program, alone or together, also after the raise. Then they cannot take part until they have
-the new one again.
-Clients send some transfers with a memo, which is recorded only since the second version. Some of these have a reference, too, or reverse an
-earlier transfer.
+- In a "new" run, all nodes start with the new program. The leader raises the version before the first write.
+- In an "upgraded" run, the nodes get the new program one after the other or nearly together, and operators ask for the
+  raise.
+- In an "unfinished" run, no operator asks for the raise, so old and new programs work together until the end.
 
-Seeds below `FIRST_SEED` stay the runs that they were before there were versions, because tests and reports name them.
+In each kind, nodes may go back to the old program, alone or together. If they do so after the raise, they cannot take
+part until they have the new program again.
+
+Clients send some transfers with a memo, which the first cluster version does not record. Some of these transfers also
+have a reference, or reverse an earlier transfer.
+
+Seeds below `FIRST_SEED` draw no upgrades, because tests and reports refer to their runs.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,24 +26,25 @@ from bankd.simulator.world.random import PPM, Stream
 from bankd.types import AccountId, NodeId, TxId
 
 FIRST_SEED: Final = 10_000
-UPGRADES_PPM: Final = 500_000  # of runs
+UPGRADES_PPM: Final = 500_000  # This share of the runs from FIRST_SEED on draws an upgrade.
 KINDS: Final = ("new", "new", "upgraded", "upgraded", "unfinished")
-NEW_PPM: Final = 200_000  # of nodes run the new program from the beginning
-WITHIN: Final = (20, 4, 2)  # all nodes are upgraded within this part of the run
-DOWN: Final = (10_000, 100, 20)  # a node is down for at most this part of the run
-RETURNS_MAX: Final = (0, 2, 6)  # to the old program
-ALL_RETURN_PPM: Final = 200_000  # of these times
-UPGRADED_AGAIN_PPM: Final = 700_000  # of nodes that went back, before the repair
+NEW_PPM: Final = 200_000  # This share of the nodes runs the new program from the beginning.
+WITHIN: Final = (20, 4, 2)  # All nodes are upgraded within the run's length divided by one of these.
+DOWN: Final = (10_000, 100, 20)  # A node is down for at most the run's length divided by one of these.
+RETURNS_MAX: Final = (0, 2, 6)  # One of these limits how often nodes return to the old program.
+ALL_RETURN_PPM: Final = 200_000  # In this share of the returns, all nodes go back together.
+UPGRADED_AGAIN_PPM: Final = 700_000  # This share of the nodes that went back is upgraded again before the repair.
 RAISES_MAX: Final = 3
-ASKING: Final = (20, 2, 1)  # an operator asks for at most this part of the run
-MEMOS_PPM: Final = (20_000, 300_000, 900_000)  # of calls with transfers, by run
-OTHER_MEMO_PPM: Final = 50_000  # of rows with an id that is used again
+ASKING: Final = (20, 2, 1)  # An operator keeps asking for at most the run's length divided by one of these.
+# Each run picks one of these as the share of its transfer calls with memos.
+MEMOS_PPM: Final = (20_000, 300_000, 900_000)
+OTHER_MEMO_PPM: Final = 50_000  # This share of the rows with a reused id gets a memo that is drawn again.
 
 
 def draw_upgrade(
     stream: Stream, nodes: Sequence[NodeId], safety_ns: int
 ) -> tuple[frozenset[NodeId], tuple[Fault, ...]]:
-    """The nodes that run the new program from the beginning, and what happens to programs and version."""
+    """Return the nodes that start with the new program, and the upgrades, downgrades and raises of the run."""
     kind = stream.pick(KINDS)
     down_ns_max = safety_ns // stream.pick(DOWN)
     new, faults = frozenset(nodes), list[Fault]()
@@ -71,10 +76,11 @@ def _raises(stream: Stream, safety_ns: int) -> Iterator[Fault]:
 
 
 def with_memos(stream: Stream, operations: Iterable[Operation]) -> Iterator[Operation]:
-    """The same calls, some with memos. An id that is used again mostly has the memo that it had before."""
+    """Return the same calls, some with memos. An id that is used again mostly has the memo that it had before."""
     memos_ppm = stream.pick(MEMOS_PPM)
     known: dict[TxId, str] = {}
-    first_between: dict[tuple[AccountId, AccountId], TxId] = {}  # the first transfer from one account to another
+    # This has the first transfer from each account to each other one.
+    first_between: dict[tuple[AccountId, AccountId], TxId] = {}
     originals: dict[TxId, str] = {}
     for operation in operations:
         request = operation.request

@@ -1,7 +1,7 @@
-"""Refuse a plan that cannot be carried out, or that would do something else than it says.
+"""Refuse a plan that cannot be carried out, or that would do something other than it says.
 
-A drawn plan is always valid, but people write texts. Without these checks a misspelt operation would never fail, a fault after the end would never
-begin, and a setting that the product refuses would look like its bug.
+A drawn plan is always valid, but people write texts. Without these checks a misspelt operation would never fail, a
+fault after the end would never begin, and a setting that the product refuses would look like its bug.
 """
 
 from collections.abc import Iterator, Mapping
@@ -27,7 +27,7 @@ LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "drift_ppm": (-PPM // 2, PPM // 2),
     "wall_offset_ns": (-20 * YEAR_NS, 20 * YEAR_NS),
     "by_ns": (-YEAR_NS, YEAR_NS),
-    "operations": (0, COUNT_MAX),  # of a disk, before a crash; 0: it does not wait for one
+    "operations": (0, COUNT_MAX),  # These are the disk operations until a crash. With 0, the crash waits for none.
 }
 
 
@@ -57,7 +57,7 @@ def _broken_rules(plan: Plan) -> Iterator[str]:
 
 
 def _numbers(name: str, settings: attrs.AttrsInstance) -> Iterator[str]:
-    """The limits of a number follow from the unit in its name, if it has none of its own."""
+    """Yield an error for each number out of range. A field that is not in LIMITS gets the range of its unit."""
     for field in attrs.fields(type(settings)):
         value = getattr(settings, field.name)
         if not isinstance(value, int) or isinstance(value, bool):
@@ -77,7 +77,7 @@ def _nodes(plan: Plan) -> Iterator[str]:
             yield f"nodes: a printable name of {NAME_CHARACTERS_MAX} characters at most, not {node[:NAME_CHARACTERS_MAX]!a}"
     if not plan.founders:
         yield "joining: not all nodes, because there must be a cluster to join"
-    elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):  # a majority must run at the end (V1)
+    elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):  # A majority must run at the end (V1).
         down, members = len(plan.stays_down - plan.joining), len(plan.founders)
         yield f"stays-down: less than half of the {members} first members, not {down}"
 

@@ -1,8 +1,9 @@
-"""What a run does to a cluster, as data: its nodes, what they are like, and the times of all faults and calls.
+"""A plan describes one run as data: the nodes and their traits, and the times of all faults and calls.
 
-`draw_plan` draws a plan from a seed, `plan_text` reads one from a text, and `cluster` carries it out. What a plan leaves
-open, such as which message is lost or how long a sync takes, is drawn during the run, from random streams that are named
-after the seed and the purpose. So a plan with one fault less is otherwise the same run. Shrinking depends on this.
+`draw.plan` draws a plan from a seed, `text` reads one from a text, and `cluster` carries it out. What a plan leaves
+open, such as which message is lost or how long a sync takes, is drawn during the run, from random streams that are
+named after the seed and the purpose. So a plan with one fault less is otherwise the same run. Shrinking depends on
+this.
 
 Times are nanoseconds of simulated time, which begins at 0. Odds are parts per million. A link is one direction between
 two nodes.
@@ -18,36 +19,37 @@ from bankd.simulator.history import records
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale
 
-Link = tuple[NodeId, NodeId]  # sender, receiver
-DISK_OPERATIONS: Final = ("pwrite", "sync", "rename", "fsync_dir", "truncate", "create", "unlink")  # that can fail
+Link = tuple[NodeId, NodeId]  # A link is named by its sender and its receiver.
+# These disk operations can be made to fail.
+DISK_OPERATIONS: Final = ("pwrite", "sync", "rename", "fsync_dir", "truncate", "create", "unlink")
 
 
 @attrs.frozen
 class NetworkOdds:
-    """The limits for what is drawn for each link once in a run: a loss between 0 and `loss_ppm_max`, and so on."""
+    """Each link draws its own odds once in a run, within these limits: a loss up to `loss_ppm_max`, and so on."""
 
     delay_ns_min: int = 100_000
-    delay_ns_max: int = 5_000_000  # of the link's typical delay; single messages take up to ten times as long
+    delay_ns_max: int = 5_000_000  # This limits a link's typical delay. Single messages take up to ten times as long.
     loss_ppm_max: int = 0
     duplicate_ppm_max: int = 0
-    reorder_ppm_max: int = 0  # of messages that others may overtake; the rest of a link's messages keep their order
-    encoded: bool = False  # messages are encoded and decoded, as on a real connection
+    reorder_ppm_max: int = 0  # Later messages may overtake this share of the messages. The rest keep their order.
+    encoded: bool = False  # Messages are encoded and decoded, as on a real connection.
 
 
 @attrs.frozen
 class DiskOdds:
     write_ns_max: int = 100_000
     sync_ns_max: int = 2_000_000
-    slow_sync_ppm: int = 0  # of syncs take up to a hundred times as long
+    slow_sync_ppm: int = 0  # This share of the syncs takes up to a hundred times as long.
 
 
 @attrs.frozen
 class NodeTraits:
     """The clocks and the event loop of one node."""
 
-    drift_ppm: int = 0  # how much too fast the monotonic clock is (negative: too slow)
+    drift_ppm: int = 0  # The monotonic clock is this much too fast, or too slow if this is negative.
     wall_offset_ns: int = 0
-    turn_ns: int = 0  # how long an event waits for others, which then join its turn; 0: it does not wait
+    turn_ns: int = 0  # An event waits this long for others, which then join its turn.
 
 
 @attrs.frozen
@@ -66,15 +68,15 @@ class ProductOptions:
 class Limits:
     """Limits of the product that no operator can configure (core/raft/options.py)."""
 
-    entry_bytes_max: int = 1 << 20  # of calls that share an entry; a larger call has an entry of its own
+    entry_bytes_max: int = 1 << 20  # This limits the calls that share an entry. A larger call has an entry of its own.
     append_bytes_max: int = 1 << 20
     inflight_messages_max: int = 64
     inflight_bytes_max: int = 16 << 20
     uncommitted_bytes_max: int = 64 << 20
     reads_waiting_max: int = 1_024
-    snapshot_chunk_bytes: int = 512 << 10  # of a snapshot's file in one message
-    history_file_rows: int = FILE_ROWS  # transfers in a history file
-    snapshot_rows: int = FILE_ROWS  # after which a snapshot is due; any number
+    snapshot_chunk_bytes: int = 512 << 10  # One message carries this much of a snapshot's file.
+    history_file_rows: int = FILE_ROWS  # A history file has this many transfers.
+    snapshot_rows: int = FILE_ROWS  # A snapshot is due after this many transfers. Any number is allowed.
 
 
 # Faults
@@ -98,14 +100,14 @@ class NodeFault(LastingFault):
 
 @attrs.frozen
 class OperatorRequest(LastingFault):
-    """An operator asks the leader for something that concerns `node`, again and again for `for_ns`. It may be refused."""
+    """An operator keeps asking the leader for something that concerns `node`, for `for_ns`. It may be refused."""
 
     node: NodeId
 
 
 @attrs.frozen
 class Partition(LinkFault):
-    """Messages on these links are lost. The links decide whether it is a symmetric, a one-way or a partial partition."""
+    """Messages on these links are lost. The links make the partition symmetric, one-way or partial."""
 
 
 @attrs.frozen
@@ -129,8 +131,9 @@ class Storm(LinkFault):
 class Crash(NodeFault):
     """The process is killed, and started again after `for_ns`.
 
-    `power`: the machine loses power, so any part of what was not synced may be lost. Otherwise files stay as written.
-    `operations`: the process ends in the middle of its n-th disk operation after `at_ns`; 0: at `at_ns`.
+    With `power`, the machine loses power, so any part of what was not synced may be lost. Otherwise the files stay as
+    they were written. If `operations` is n, the process ends in the middle of its n-th disk operation after `at_ns`. If
+    it is 0, the process ends at `at_ns`.
     """
 
     power: bool
@@ -165,7 +168,7 @@ class FullDisk(NodeFault):
 class FailingDisk(NodeFault):
     """The next operation of this kind fails with EIO, and ends the process. It is started again after `for_ns`."""
 
-    operation: str  # one of DISK_OPERATIONS
+    operation: str  # This is one of DISK_OPERATIONS.
 
 
 @attrs.frozen
@@ -192,7 +195,7 @@ class Upgrade(NodeFault):
 
 @attrs.frozen
 class Downgrade(NodeFault):
-    """The process ends, and the old program starts after `for_ns`. It is of no use if the cluster version was raised."""
+    """The process ends, and the old program starts after `for_ns`. It cannot take part after a raise."""
 
 
 @attrs.frozen
@@ -211,24 +214,24 @@ class ClockJump:
 
 @attrs.frozen
 class LeadershipTransfer(OperatorRequest):
-    """The leader is to make `node` the leader. It is asked once."""
+    """An operator asks the leader once to transfer its leadership to `node`."""
 
 
 @attrs.frozen
 class AddNode(OperatorRequest):
-    """`node` is to become a voter, or a `learner`. A learner that is added again becomes a voter."""
+    """Add `node` as a voter, or as a `learner`. A learner that is added again becomes a voter."""
 
     learner: bool = False
 
 
 @attrs.frozen
 class RemoveNode(OperatorRequest):
-    """`node` is to leave the cluster."""
+    """Remove `node` from the cluster."""
 
 
 @attrs.frozen
 class ReplaceNode(OperatorRequest):
-    """`by` is to replace `node` in one step."""
+    """Replace `node` with `by` in one step."""
 
     by: NodeId
 
@@ -249,15 +252,18 @@ def _unless_empty(texts: tuple[str, ...]) -> tuple[str, ...]:
 
 @attrs.frozen
 class Move(records.Move):
-    """Each column of texts is empty if no row has one, and has "" for a row without one. Histories do not have them."""
+    """A batch of transfers with their texts, which histories do not record.
+
+    A column of texts is empty if no row has such a text. Otherwise it has "" for each row without one.
+    """
 
     memos: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     references: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     reverses: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
 
 
-# The modes of reads by their words. "at_least" means the highest index that the client knows when it calls. A bounded read may be as
-# old as a few heartbeats, so that nodes can mostly keep that, but not always.
+# These are the read modes, by their words in a plan. "at_least" asks for the highest index that the client knows.
+# A bounded read may be a few heartbeats old, a limit that nodes can usually meet, but not always.
 READ_MODES: Final[Mapping[str, ReadMode]] = {
     "linearizable": LINEARIZABLE,
     "stale": Stale(),
@@ -279,10 +285,12 @@ class Operation:
 
 @attrs.frozen
 class Plan:
-    """One run. Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress (V1).
+    """One run. Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress
+    (V1).
 
-    `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run the new
-    program from the beginning, the others the old one, which reads only the first cluster version (`core.versions`).
+    `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run
+    the new program from the beginning, the others the old one, which reads only the first cluster version
+    (`core.versions`).
     """
 
     seed: int
@@ -293,10 +301,10 @@ class Plan:
     limits: Limits = Limits()
     network: NetworkOdds = NetworkOdds()
     disk: DiskOdds = DiskOdds()
-    traits: tuple[NodeTraits, ...] = ()  # one for each node, or none
+    traits: tuple[NodeTraits, ...] = ()  # This is empty, or has an item for each node.
     faults: tuple[Fault, ...] = ()
     operations: tuple[Operation, ...] = ()
-    stays_down: frozenset[NodeId] = frozenset()  # a minority that is not repaired
+    stays_down: frozenset[NodeId] = frozenset()  # This minority is not repaired.
     joining: frozenset[NodeId] = frozenset()
     upgraded: frozenset[NodeId] = frozenset()
 

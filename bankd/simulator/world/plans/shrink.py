@@ -1,11 +1,12 @@
-"""Find a small plan that still breaks what a large one broke.
+"""Find a small plan that breaks the same invariant as a large one.
 
-Each pass proposes simpler plans. The best plan so far is replaced whenever the same invariant breaks in one of them. Delta debugging
-thins out what a plan lists (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002); the passes that remove
-most come first. They repeat until none of them finds anything.
+Each pass proposes simpler plans. The best plan so far is replaced whenever the same invariant breaks in one of them.
+Delta debugging removes items from the plan's lists (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing
+Input", 2002). The passes that remove the most come first. All passes repeat until none of them finds a simpler plan.
 
-Nodes, clients and faults keep their names and numbers when others are removed, because their random streams are named after them. So a
-simpler plan is otherwise the same run. No number grows, so the product still promises to survive the plan.
+Nodes, clients and faults keep their names and numbers when others are removed, because their random streams are named
+after them. So a simpler plan is otherwise the same run. No number grows, so the product still promises to survive the
+plan.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -18,14 +19,14 @@ from bankd.simulator.world.plans.plan import Link, Move, Plan, ProductOptions
 from bankd.types import NodeId
 
 T = TypeVar("T")
-P = TypeVar("P", bound=Hashable)  # a plan of either kind of cluster
+P = TypeVar("P", bound=Hashable)  # This is the plan of a cluster of replicas, or of a gossip cluster.
 
-SHORTEST_NS: Final = 1_000_000  # a fault that is no longer than this is not shortened
-TENTH_NS: Final = 10**8  # a run ends at a multiple of this
+SHORTEST_NS: Final = 1_000_000  # A fault of at most this duration is not shortened.
+TENTH_NS: Final = 10**8  # A shortened run ends at a multiple of this time.
 
 
 class Shrinking(Generic[P]):
-    """`best` is the smallest plan so far, also if `breaks` ends the search with an exception."""
+    """One search. `best` is the smallest plan so far, even if `breaks` has ended the search with an exception."""
 
     def __init__(self, plan: P, breaks: Callable[[P], bool]) -> None:
         """`breaks` runs a plan, and returns whether the same invariant breaks. It gets no plan twice."""
@@ -42,7 +43,7 @@ class Shrinking(Generic[P]):
                 simplify(self)
 
     def keeps(self, candidate: P) -> bool:
-        """Whether the invariant breaks in this plan, too. Then it is the best one."""
+        """Return whether the invariant breaks in this plan too. If it does, the plan becomes the best one."""
         if candidate in self._tried:
             return False
         self._tried.add(candidate)
@@ -58,7 +59,7 @@ class Shrinking(Generic[P]):
 
 
 def thinned(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
-    """Try to remove all items, then halves, quarters, down to single ones. `keeps` gets the items that would be left."""
+    """Try to remove all items, then each half, each quarter, and so on. `keeps` gets the items that would be left."""
     size = len(items)
     while size:
         start = 0
@@ -87,7 +88,7 @@ def cut_off(plan: Any, at_ns: int) -> Any:
 
 
 def fewer_items(name: str, search: Shrinking[P]) -> None:
-    """Remove what the plan lists under this name, if its class has that."""
+    """Remove items from the plan's list with this name, if its class has such a list."""
     items = getattr(search.best, name, ())
     make: Callable[..., object] = type(items)
     thinned(sorted(items) if isinstance(items, frozenset) else items,
@@ -103,7 +104,7 @@ def fewer_nodes(search: Shrinking[P]) -> None:
 
 
 def among(plan: Any, kept: frozenset[NodeId]) -> Any:
-    """The plan without all other nodes; the plan itself if there would be no cluster."""
+    """Return the plan with only these nodes, or the unchanged plan if none of its first members would be left."""
     changed = {
         "nodes": tuple(node for node in plan.nodes if node in kept),
         "faults": tuple(left for fault in plan.faults for left in fault_among(fault, kept)),
@@ -121,7 +122,7 @@ def among(plan: Any, kept: frozenset[NodeId]) -> Any:
 
 
 def fault_among(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
-    """The fault if it concerns these nodes only, or the part of it that does."""
+    """Yield the part of a fault that concerns only these nodes, if there is such a part."""
     for field in attrs.fields(type(fault)):
         value = getattr(fault, field.name)
         if field.type is NodeId and value not in kept:
@@ -139,9 +140,9 @@ def default_settings(search: Shrinking[P]) -> None:
 
 
 def with_defaults(plan: Any) -> Iterator[Any]:
-    """Settings with their defaults: all together, then one by one.
+    """Yield plans with default settings: first with all of them, and then with one group at a time.
 
-    The limits for delays and syncs follow from the election timeout, so that changes only together with them.
+    The limits for delays and syncs follow from the election timeout, so the timeout changes only together with them.
     """
     calm = {name: calmed(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
     calm |= {"traits": ()} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
@@ -150,7 +151,7 @@ def with_defaults(plan: Any) -> Iterator[Any]:
 
 
 def calmed(settings: Any) -> Any:
-    """Every number at its default, unless the default is further from 0."""
+    """Return the settings with each number at its default, unless the default is further from 0."""
     make = type(settings)
     defaults = attrs.asdict(make())
     return make(**{name: min(number, defaults[name], key=abs) for name, number in attrs.asdict(settings).items()})
@@ -168,7 +169,7 @@ def simpler_items(name: str, search: Shrinking[P]) -> None:
 
 
 def simpler(item: Any) -> Iterator[Any]:
-    """A fault or a call with fewer links or rows, less time, or one option less."""
+    """Yield variants of a fault or a call that have fewer links or rows, last less long, or lack one option."""
     left: list[Any]
     for field in attrs.fields(type(item)):
         match field.name, getattr(item, field.name):
@@ -191,7 +192,7 @@ def rows_of(move: Move, rows: Sequence[int]) -> Move:
 
 
 def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    """Each half of the items, then all items but one; never none."""
+    """Yield each half of the items, and then the items without one of them. No part is empty."""
     half = len(items) // 2
     if half:
         yield from (tuple(items[:half]), tuple(items[half:]))

@@ -1,4 +1,4 @@
-"""A plan as text, and back: one line for each thing that a person may want to read, remove or change.
+"""Write a plan as text, and read it back. Each thing that a person may want to remove or change has its own line.
 
     # what the run once showed
     seed 42
@@ -13,10 +13,10 @@
     stays-down n3
 
 `#` begins a comment. Faults and calls are written in the order of their times; lines of one kind keep the order of the
-plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the same
-run when a default changes. What a text leaves out has its default.
+plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the
+same run when a default changes. What a text leaves out has its default.
 
-The word of a fault and its fields follow from its class (`plan_words`), so a new fault needs nothing here. Plans of gossip
+The word of a fault and its fields follow from its class (`words`), so a new fault needs nothing here. Plans of gossip
 clusters are written in the same way (`gossip/plan.py`).
 """
 
@@ -54,25 +54,25 @@ CALLS: Final = {
     "balance": "ACCOUNT KIND",
     "outcome": "TX-ID KIND",
 }
-ROW_WORDS: Final = 4  # of a transfer without texts
+ROW_WORDS: Final = 4  # A transfer without texts has this many words.
 TEXTS: Final = ("memo", "reference", "reverses")
 
 
 def word_of(fault: type[object]) -> str:
-    """`SlowDisk` is `slow-disk`."""
+    """Return the word for a class of faults, such as `slow-disk` for `SlowDisk`."""
     word = re.sub(r"(?<!^)(?=[A-Z])", "-", fault.__name__).lower()
     return RELEASED_WORDS.get(word, word)
 
 
 def fault_text(fault: attrs.AttrsInstance) -> str:
-    """All but the time at which it begins."""
+    """Return the line of a fault without the time at which it begins."""
     for_ns = getattr(fault, "for_ns", None)
     lasting = [] if for_ns is None else ["for", words.time(for_ns)]
     return " ".join([*lasting, word_of(type(fault)), *words.fields_of(fault, defaults=False)])
 
 
 class PlanFormat(Generic[P]):
-    """The text of plans of one class. `lines`: the first word of each line, and the field that it has."""
+    """The text format for one class of plans. `lines` maps the first word of a line to the field that it sets."""
 
     def __init__(self, plan: type[P], faults: UnionType, lines: Mapping[str, str]) -> None:
         self.plan = plan
@@ -81,7 +81,7 @@ class PlanFormat(Generic[P]):
         self.fields = attrs.fields_dict(plan)
 
     def dumps(self, plan: P) -> str:
-        """The text of a plan, ending in a newline."""
+        """Return the text of a plan. It ends with a newline."""
         *first, last = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
         return "\n".join(filter(None, [*first, *_traits(plan), *_timed(plan), last])) + "\n"
 
@@ -96,7 +96,7 @@ class PlanFormat(Generic[P]):
                 return " ".join([word, *words.fields_of(value)])  # type: ignore[arg-type]
 
     def loads(self, text: str) -> P:
-        """The plan of a text.
+        """Return the plan that a text describes.
 
         Raises:
           PlanInvalid: a line cannot be read, or a line that every plan has is missing.
@@ -128,11 +128,11 @@ def _timed(plan: Any) -> Iterator[str]:
 
 
 class Reader(Generic[P]):
-    """What the lines so far have said."""
+    """Reads a text line by line, and collects the fields of its plan."""
 
     def __init__(self, format_: PlanFormat[P]) -> None:
         self._format = format_
-        self._fields: dict[str, object] = {}  # of lines that stand once
+        self._fields: dict[str, object] = {}  # These fields come from lines that may occur only once.
         self._traits: dict[NodeId, NodeTraits] = {}
         self._faults: list[object] = []
         self._operations: list[Operation] = []
@@ -270,7 +270,7 @@ def read_request(kind: str, rest: Sequence[str]) -> Request:
 
 
 def _rows(rest: Sequence[str]) -> list[list[str]] | None:
-    """The words of each transfer. None: some are missing."""
+    """Split the words into those of each transfer. Return None if some are missing."""
     rows: list[list[str]] = []
     for word in rest:
         if rows and (len(rows[-1]) < ROW_WORDS or _is_next_text(word, rows[-1])):

@@ -1,8 +1,8 @@
-"""The words of a plan's text: how each value is written, and read back exactly.
+"""Write each value of a plan as a word, and read it back exactly.
 
-The fields of a class follow from their names and types, so a new field needs nothing here. Ids and links stand alone, in
-the order of the class. Then come switches that are on, by their names, and numbers as `key=value`, in the unit that the
-field's name contains.
+The words for a class follow from the names and types of its fields, so a new field needs nothing here. Ids and links
+stand alone, in the order of the class. Then come switches that are on, by their names, and numbers as `key=value`, in
+the unit that the field's name contains.
 
 A word contains no blank and no `#`. An id may contain any character: one that a word cannot contain is written as
 `\\{hex}`, its code point, and an empty id as `\\{}`. A time is a decimal number with a unit, exact to the nanosecond.
@@ -18,7 +18,7 @@ from bankd.simulator.world.plans.plan import Link
 from bankd.types import NodeId
 
 Value = int | str | tuple[Link, ...] | tuple[NodeId, ...]
-TIMING: Final = ("at_ns", "for_ns")  # `plan_text` writes these in front of the fault
+TIMING: Final = ("at_ns", "for_ns")  # `text.py` writes these fields in front of the fault.
 
 TIME_UNITS: Final = (("s", 10**9), ("ms", 10**6), ("us", 10**3), ("ns", 1))
 TIME: Final = re.compile(r"(-?)([0-9]{1,30})(?:\.([0-9]{1,30}))?(ns|us|ms|s)")
@@ -29,7 +29,7 @@ CODE_POINT_MAX: Final = 0x10FFFF
 
 
 class WordInvalid(ValueError):
-    """A word cannot be read; the message says why. `plan_text` catches it, and adds the line."""
+    """A word cannot be read; the message says why. `text.py` catches it, and adds the line."""
 
 
 def one_of(known: Collection[str]) -> str:
@@ -40,12 +40,12 @@ def one_of(known: Collection[str]) -> str:
 
 
 def seconds(ns: int) -> str:
-    """The time in seconds, so that lines are easy to compare."""
+    """Write a time in seconds, so that lines are easy to compare."""
     return _in_unit(ns, *TIME_UNITS[0])
 
 
 def time(ns: int) -> str:
-    """The time in the largest unit that fits into it."""
+    """Write a time in the largest unit that fits into it."""
     return _in_unit(ns, *next((unit for unit in TIME_UNITS if abs(ns) >= unit[1]), TIME_UNITS[0]))
 
 
@@ -74,7 +74,7 @@ def read_count(word: str) -> int:
 
 
 def number(field: str, value: int) -> str:
-    """A number in the unit that the name of its field contains."""
+    """Write a number in the unit that the name of its field contains."""
     if "ns" in field.split("_"):
         return time(value)
     return f"{value}ppm" if "ppm" in field.split("_") else str(value)
@@ -91,7 +91,7 @@ def read_number(field: str, word: str) -> int:
 
 
 def name(text: str) -> str:
-    """An id as one word."""
+    """Write an id as one word."""
     return UNSAFE.sub(lambda character: f"\\{{{ord(character[0]):x}}}", text) or "\\{}"
 
 
@@ -112,7 +112,7 @@ def read_link(word: str) -> Link:
 
 
 def fields_of(value: attrs.AttrsInstance, *, defaults: bool = True) -> Iterator[str]:
-    """The words of all fields; without `defaults`, of those that differ from their default."""
+    """Yield the words of all fields. If `defaults` is false, leave out the fields that have their default."""
     for field in attrs.fields(type(value)):
         given = getattr(value, field.name)
         if field.name not in TIMING and (defaults or given != field.default):
@@ -132,12 +132,12 @@ def _field_words(field: str, value: Value) -> Iterator[str]:
 
 
 def key_of(field: str) -> str:
-    """The name of a field without its unit, which stands at the value."""
+    """Return the name of a field without its unit, which is written after the value instead."""
     return "_".join(part for part in field.split("_") if part not in ("ns", "ppm"))
 
 
 def read_fields(cls: type[attrs.AttrsInstance], kind: str, words: Sequence[str]) -> dict[str, Value]:
-    """The fields of a class by name. `kind` is the word for the class."""
+    """Read the fields of a class, and return them by name. `kind` is the word for the class, for error messages."""
     types = {field: given.type for field, given in attrs.fields_dict(cls).items() if field not in TIMING}
     numbers = [word for word in words if "=" in word]
     alone = [word for word in words if "=" not in word]
