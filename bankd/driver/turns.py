@@ -1,6 +1,6 @@
 """Take a replica's turns: pass it the ticks and the waiting events, ask it once for its effects, and carry them out.
 
-The effects have a fixed order (docs/overview.md). Messages and answers leave first, because others wait for them. The
+The effects have a fixed order (docs/architecture.md). Messages and answers leave first, because others wait for them. The
 writes to the log come last, because a node may sync them on the spot. If the turn shows that the node has lost data,
 nothing is carried out.
 

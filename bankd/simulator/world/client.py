@@ -7,6 +7,9 @@ without a request id is tried only once: a second attempt could not be distingui
 
 An answer to an attempt that was given up is ignored. The plan says which ids are reused on purpose (`draw.calls`).
 
+Clients with odd numbers stand for gRPC clients: a node may join the first attempts at their single transfers and
+linearizable balances into bundles (`bundles`).
+
 Limits: a client does not lose connections. Its messages are late or lost.
 """
 
@@ -17,14 +20,14 @@ from typing import Final
 
 from bankd.core.replica.effects import Result
 from bankd.errors import Code, Refusal
-from bankd.simulator.history.records import Open
+from bankd.simulator.history.records import Balance, Open
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
-from bankd.simulator.world.plans.plan import NetworkOdds, Operation, Request
+from bankd.simulator.world.plans.plan import Move, NetworkOdds, Operation, Request
 from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.requests import HistoryRecorder, encoded, resolved
-from bankd.types import LogIndex, NodeId
+from bankd.types import LINEARIZABLE, LogIndex, NodeId
 
 MS: Final = 1_000_000
 TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
@@ -112,7 +115,8 @@ class Client:
         request = resolved(request, self._seen_index)
         self._recorder.called(now_ns, self.number, number, request)
         method, body = encoded(request)
-        call = ClientCall(method, body, self._timeout_ns, partial(self._return_answer, number))
+        joinable = request if self.number % 2 and self._attempts == 1 and _is_joinable(request) else None
+        call = ClientCall(method, body, self._timeout_ns, partial(self._return_answer, number), joinable=joinable)
         if not self._is_lost():
             context.queue.after(self._delay_ns(), self._send_call, self._target, call)
         context.queue.after(self._timeout_ns, self._time_out, number)
@@ -173,6 +177,12 @@ class Client:
 
     def _delay_ns(self) -> int:
         return drawn_delay_ns(self._typical_ns, self._stream)
+
+
+def _is_joinable(request: Request) -> bool:
+    if isinstance(request, Move):
+        return len(request.tx_ids) == 1
+    return isinstance(request, Balance) and request.mode == LINEARIZABLE
 
 
 assert max(FOLLOWS_HINT_PPM, RETURNS_PPM) <= PPM

@@ -27,7 +27,7 @@ from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
 from bankd.simulator.world.peers import Peers
 from bankd.simulator.world.plans.plan import Link as LinkName
-from bankd.simulator.world.plans.plan import NetworkOdds, Storm
+from bankd.simulator.world.plans.plan import NetworkOdds, Request, Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Hello
@@ -49,6 +49,7 @@ class ClientCall:
     # Its repr has an address, which would differ from run to run.
     answer: Callable[[Result], None] = attrs.field(repr=False)
     forwarded: bool = False
+    joinable: Request | None = None  # If this is set, the node may join this request with others (`bundles`).
 
 
 class Endpoint(Protocol):

@@ -37,6 +37,7 @@ from bankd.driver.ticks import NEVER_NS
 from bankd.driver.turns import Turns
 from bankd.errors import NodeRemoved, Refusal
 from bankd.node.peers.data_loss import end_refill
+from bankd.simulator.world.bundles import bundled
 from bankd.simulator.world.clocks import Clock
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.disk import SimDisk
@@ -129,6 +130,7 @@ class Process:
         self._forwarded = defaultdict[NodeId, ForwardedCalls[ForwardedCall]](
             partial(ForwardedCalls, machine.config.limits.max_in_flight, self._forwarded_count)
         )
+        self._unbundled: list[ClientCall] = []
         self._persisted: list[Event] = []  # The watchers see these events with the next turn.
         self._turn_is_due = False
         self._releases_ns = NEVER_NS
@@ -175,7 +177,16 @@ class Process:
             self._turn_later(self._machine.turn_ns)
 
     def take_call(self, call: ClientCall) -> None:
-        """Handle a client's call, or forward it if only the leader can."""
+        """Take a client's call. If it may be joined with others, it waits for them until the next turn."""
+        if call.joinable is None or not self._machine.turn_ns:
+            self._handle(call)
+            return
+        self._unbundled.append(call)
+        if not self._turn_is_due:
+            self._turn_later(self._machine.turn_ns)
+
+    def _handle(self, call: ClientCall) -> None:
+        """Handle a call, or forward it if only the leader can."""
         if call.method in LEADER_ONLY and not self.replica.leads:
             self._forward(call)
             return
@@ -206,7 +217,7 @@ class Process:
             call.answer(call_id)
             return
         back = partial(network.carry, leader_id, name, self._later, 0, self._pass_answer, leader_id, call_id)
-        network.forward(name, leader_id, attrs.evolve(call, forwarded=True, answer=back))
+        network.forward(name, leader_id, attrs.evolve(call, forwarded=True, joinable=None, answer=back))
 
     def _pass_answer(self, leader_id: NodeId, call_id: int, result: Result) -> None:
         if (call := self._forwarded[leader_id].take(call_id)) is not None:
@@ -235,6 +246,10 @@ class Process:
     # When turns are taken
 
     def _turn(self) -> None:
+        if self._unbundled:
+            calls, self._unbundled = self._unbundled, []
+            for call in bundled(calls, self.replica, partial(self._later, 0, self._handle)):
+                self._handle(call)
         self._turn_is_due = False
         if self._turns.take(self._now_ns):
             self._turn_later(MORE_NS)

@@ -4,7 +4,7 @@ from typing import Final, assert_never
 
 import attrs
 
-from bankd.core.ledger.commands import AccountCreated, Malformed, RequestConflict, TransfersDone
+from bankd.core.ledger.commands import AccountCreated, Malformed, RequestConflict, SubmitTransfers, TransfersDone
 from bankd.core.ledger.queries import BalanceFound, TransferFound
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.errors import Refusal
@@ -26,14 +26,18 @@ def resolved(request: Request, seen_index: LogIndex) -> Request:
     return request
 
 
+def batch_of(move: Move) -> SubmitTransfers:
+    optional = {"memo": move.memos, "reference": move.references, "reverses": move.reverses}
+    present = {name: column for name, column in optional.items() if column}
+    return SubmitTransfers(move.tx_ids, move.sources, move.targets, move.amounts, present)
+
+
 def encoded(request: Request) -> tuple[Method, bytes]:
     match request:
         case Open(account=account, balance=balance, request_id=request_id):
             return Method.CREATE_ACCOUNT, client_codec.encode_create_account(account, balance, request_id)
         case Move():
-            required = (request.tx_ids, request.sources, request.targets, request.amounts)
-            optional = {"memo": request.memos, "reference": request.references, "reverses": request.reverses}
-            return Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(*required, optional)
+            return Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(*batch_of(request).columns)
         case Balance(account=account, mode=mode):
             return Method.GET_BALANCE, client_codec.encode_get_balance(account, mode)
         case OutcomeOf(tx_id=tx_id, mode=mode):
