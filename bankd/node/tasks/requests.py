@@ -6,7 +6,7 @@ so a connection that does not read its answers cannot ask for more. From a clien
 that complete the peer's calls arrive on the same connection.
 
 If a client's connection is congested by writes alone, and none is answered within STALL_S, the writes are waiting for a quorum.
-Then the node reads on: it refuses further writes, and answers reads (docs/contract.md, K13).
+Then the node reads on: it refuses further writes, and answers reads (docs/guarantees.md, K13).
 
 Limits: while the node does not read from a client, it does not answer the client's pings.
 """
