@@ -196,8 +196,8 @@ async def _serve_and_restart(process: _Process) -> None:
             why = only_error(failure, MustRefill, MustRestart)  # a loss of data takes precedence
             if why is None:
                 raise
-            # The traceback holds the old state.
-            restart.loss = why.with_traceback(None) if isinstance(why, MustRefill) else None
+            why.__traceback__ = why.__context__ = None  # both lead to frames that hold the old state
+            restart.loss = why if isinstance(why, MustRefill) else None
             if restart.loss is None:
                 log.warning("restarts node=%s why=%r", process.config.node.id, str(why))
             else:

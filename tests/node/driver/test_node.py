@@ -1,6 +1,7 @@
 """Whole nodes in one loop: what clients and peers see when things go well and when they do not."""
 
 import itertools
+import weakref
 
 import pytest
 import trio
@@ -8,6 +9,7 @@ import trio
 from bankd.errors import Code, Refusal
 from bankd.node.driver.view import node_status
 from bankd.node.tasks.run import AGE_REFRESH_S
+from bankd.process.heap import collect_frozen_objects
 from bankd.storage.log.records import SECTOR_BYTES
 from bankd.types import Stale
 from bankd.wire import client_codec as codec
@@ -116,6 +118,30 @@ def test_unfinished_write_that_was_cut_off_is_logged(caplog):
     [told] = [message for message in caplog.messages if message.startswith("torn_tail_cut")]
     assert told.startswith("torn_tail_cut file=0000000001-00000000000000000001.wal offset=")
     assert told.endswith(" why='some of its sectors were not written whole'")
+
+
+def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_the_disk(monkeypatch):
+    """Two states may not fit into the memory."""
+    nodes, alive = weakref.WeakSet(), []
+
+    async def scenario(world):
+        host = world.hosts["n1"]
+
+        def collect():
+            host._committer = None  # the harness must not hold the node either
+            collect_frozen_objects()
+            alive.append(len(nodes))
+
+        monkeypatch.setattr("bankd.node.serve.collect_frozen_objects", collect)
+        monkeypatch.setattr(host, "started", lambda node, started=host.started: nodes.add(node) or started(None))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(turn_all_away, world, "n3")
+            await world.start("n1")
+            await trio.sleep(10 * ELECTION_TIMEOUT_S)
+            nursery.cancel_scope.cancel()
+
+    run_world(scenario)
+    assert (alive, len(nodes)) == ([0], 1)
 
 
 def test_peer_that_refuses_every_node_as_an_older_copy_is_believed_once(caplog):
