@@ -203,7 +203,7 @@ class Change:
     """What changed the bank: an account that was opened, or a transfer that was decided, also one that was refused.
 
     `position` is right behind it: a watch that begins `after` it goes on with the next change. Positions mean the same on every node, for ever.
-    Store all of it, as text: it ends with letters that make another bank refuse it (docs/audit.md).
+    Store all of it, as text: it ends with letters that make another bank refuse it (docs/history.md).
     """
 
     position: str
