@@ -7,6 +7,7 @@ rests on the pure part: no clock, no randomness, no environment, no scheduler ca
 
 import ast
 from collections import Counter
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -248,6 +249,44 @@ def test_folders_of_a_package_import_only_those_below_them(package, order):
         if name.startswith(tuple(f"{package}.{above}." for above in order[:place]))
     ]
     assert upward == []
+
+
+def find_circle(sources):
+    """Return modules of which each imports the next, the last being the first, or []. `sources` has texts by path."""
+    paths = {".".join(Path(path).with_suffix("").parts).removesuffix(".__init__"): Path(path) for path in sources}
+    graph = TopologicalSorter()
+    for module, path in paths.items():
+        for name in imported(ast.parse(sources[str(path)]), ".".join(path.parent.parts)):
+            target = name if name in paths else name.rpartition(".")[0]  # a module, or a name in one
+            if target in paths:
+                graph.add(target, module)
+    try:
+        graph.prepare()
+    except CycleError as error:
+        return error.args[1]
+    return []
+
+
+def test_no_import_runs_in_a_circle():
+    files = sorted([*ROOT.glob("bankd/**/*.py"), *ROOT.glob("bankctl/**/*.py")])
+    assert find_circle({str(file.relative_to(ROOT)): file.read_text() for file in files}) == []
+
+
+@pytest.mark.parametrize(
+    ("source", "circle"),
+    [
+        ("import p.a", {"p.a", "p.b"}),
+        ("from p import a", {"p.a", "p.b"}),
+        ("from .a import A", {"p.a", "p.b"}),
+        ("if TYPE_CHECKING:\n    from p.a import A", {"p.a", "p.b"}),
+        ("def f():\n    from p.a import A", {"p.a", "p.b"}),
+        ("from p import A", {"p", "p.a", "p.b"}),
+        ("from p import c", set()),
+    ],
+)
+def test_planted_circle_is_found(source, circle):
+    sources = {"p/__init__.py": "from p.a import A", "p/a.py": "from p.b import B", "p/b.py": source, "p/c.py": ""}
+    assert set(find_circle(sources)) == circle
 
 
 def test_no_folder_of_the_program_has_many_files():
