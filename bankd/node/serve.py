@@ -50,7 +50,9 @@ log = logging.getLogger(__name__)
 
 UNKNOWN_CALLERS: Final = {
     AuthMode.OPTIONAL: "auth.required is false: clients without a token or certificate may do everything",
-    AuthMode.WAITING: "auth.required counts after bankctl cluster upgrade: until then clients without a token may do everything",
+    AuthMode.WAITING: (
+        "auth.required counts after bankctl cluster upgrade: until then clients without a token may do everything"
+    ),
 }
 
 ServeNode = Callable[[Config, Environment, trio.Event], Awaitable[None]]  # the event requests a graceful shutdown
@@ -305,7 +307,8 @@ def _connection_limits(config: Config, open_files_max: int, peers: int) -> Conne
     limits = connection_limits(open_files_max - grpc_max - (CONNECTIONS_MAX if own.http else 0), peers=peers)
     if limits.clients < CLIENTS_MAX:
         log.warning(
-            "open_files_few open_files_max=%d clients_max=%d why='fewer than %d clients can connect: raise ulimit -n to %d'",
+            "open_files_few open_files_max=%d clients_max=%d "
+            "why='fewer than %d clients can connect: raise ulimit -n to %d'",
             open_files_max, limits.clients, CLIENTS_MAX, FILES_WANTED * (2 if grpc_max else 1),
         )  # fmt: skip
     return limits
@@ -337,7 +340,8 @@ def _log_started(config: Config, node: Node) -> None:
     )  # fmt: skip
     if node.encryption.takes_remote_plaintext:
         log.warning(
-            "plaintext_allowed address=%s why='anyone who reaches it can move money: set up [tls], or tls.mode require'",
+            "plaintext_allowed address=%s "
+            "why='anyone who reaches it can move money: set up [tls], or tls.mode require'",
             config.listen.address,
         )
     if why := UNKNOWN_CALLERS.get(node.access.mode):

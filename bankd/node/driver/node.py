@@ -108,7 +108,7 @@ class Node:
         self.identity, self.data_dir, self.starts = opened.identity, opened.data_dir, opened.recovered.starts
         self.replica, self.mesh = replica, mesh
         self.encryption, self.access, self.add_plaintext = encryption, access, add_plaintext
-        self.has_caught_up = False  # with what was committed when this node found a leader (readiness.py)
+        self.has_caught_up = False  # it has applied what was committed when it found a leader (tasks/readiness.py)
         self.counters = Counters(digest_differences=wrong_states)
         self.timeline = Timeline(self.identity.node_id, replica.raft.configuration, environment.wall_ns)
         self._event_log = EventLog(self.identity.node_id, self.counters, self.timeline)
@@ -185,14 +185,14 @@ class Node:
     # Calls in
 
     def places_for(self, method: int) -> Places:
-        """The places of calls that this node answers itself. Writes take none from reads (K13)."""
+        """Return the places for calls that this node answers itself. Writes take none from reads (K13)."""
         return self._write_places if method in WRITES else self._read_places
 
     def spans_of_connection(self) -> "ConnectionSpans | None":
         return None if self.spans is None else self.spans.of_connection()
 
     def submit(self, messages: list[Event], calls: Sequence[Call]) -> None:
-        """Submit messages of peers, calls, or both to the loop, which keeps `messages`."""
+        """Submit messages of peers, calls, or both to the loop. The list `messages` is changed."""
         if calls:
             self.calls_under_way += len(calls)
             messages.append(Calls(calls))
@@ -232,7 +232,7 @@ class Node:
         return bool(self.draining or self.loop.forwarded.waiting or self._change_waits.count)
 
     def read_snapshot(self, call: PendingCall, asked: ReadSnapshot) -> None:
-        """Answer with a part of a snapshot's file, when it is read."""
+        """Read a part of a snapshot's file in the background, and answer the call with it."""
 
         def answer(result: SnapshotPart | Refusal) -> None:
             self.calls_under_way -= 1
@@ -244,8 +244,10 @@ class Node:
             answer(refusals.overloaded())
 
     async def transfer_leadership(self, patience_s: float, target: NodeId | None = None) -> None:
-        """Try to make another node the leader, the one that has come furthest if none is named; return when that is
-        decided, at the latest after `patience_s`."""
+        """Try to make `target` the leader, or else the most up-to-date voter.
+
+        Return when the transfer has succeeded or failed, or after `patience_s`.
+        """
         call = InternalCall()
         self.submit([], (TransferLeadershipCall(call, target, monotonic_ns() + int(patience_s * 1e9)),))
         with trio.move_on_after(patience_s):
@@ -320,14 +322,17 @@ class Node:
         self.snapshot_manager.handle_effects(effects)
 
     def _snapshot_step_done(self, event: Event) -> None:
-        """The snapshot manager has finished a step: report it to the replica."""
+        """Report a finished step of the snapshot manager to the replica."""
         if isinstance(event, SnapshotReceived):
             freeze_live_objects()
         self.loop.post(event)
 
     def _refill_complete(self, event: RefillMarkerRemoved) -> None:
-        """The refill is complete. Peers accepted this node, an older copy, whatever its start. Reconnect, so that they check it: another
-        process may run with a later start."""
+        """Let the node vote again after a refill.
+
+        While an older copy refills, its peers accept it without checking its start. It now reconnects so that they do
+        check: another process may run with a later start.
+        """
         copied, self.refill = self.copied, None
         if copied:
             for link in self.links.values():
@@ -361,12 +366,12 @@ class Node:
 
     @property
     def copied(self) -> bool:
-        """Whether this node is refilled because its data directory is an older copy."""
+        """Whether this node is being refilled because its data directory is an older copy."""
         return self.refill is not None and self.refill.copied
 
     @property
     def leader_link(self) -> PeerLink | None:
-        """The link to the leader; None when this node leads or knows of none."""
+        """The link to the leader, or None if this node leads or knows no leader."""
         leader_id = self.replica.raft.leader_id
         return self.links.get(leader_id) if leader_id is not None else None
 

@@ -1,4 +1,7 @@
-"""Whether this process works, and whether clients should use it. Anyone may read the reasons, so they tell nothing secret."""
+"""Whether this process works, and whether clients should use it.
+
+Anyone may read the reasons, so they contain nothing secret.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -20,14 +23,17 @@ from bankd.types import NodeId
 
 STARTING: Final = Refusal(Code.UNAVAILABLE, "STARTING", "the node reads its data (try again later)", retryable=True)
 
-TURN_S_MAX: Final = 5.0  # the replica takes a turn twice in an election timeout at least, mostly some in a second
+TURN_S_MAX: Final = 5.0  # the replica takes at least two turns per election timeout, and mostly several per second
 WRITE_S_MAX: Final = 30.0  # far beyond any fsync of a disk that works
 
 
 @attrs.define
 class Health:
-    """`node` is None while the process starts, which may take minutes, and while it restarts within itself. `is_stopping`: the process was
-    asked to end."""
+    """The health of the process.
+
+    `node` is None while the process starts, which may take minutes, and while the node restarts within it.
+    `is_stopping` says that the process was asked to end.
+    """
 
     _config: Config
     node: Node | None = None
@@ -35,7 +41,7 @@ class Health:
     long_steps: LongSteps = attrs.field(factory=LongSteps)
 
     def why_stuck(self) -> str:
-        """Return why only a new start can help, or ""."""
+        """Return why only a restart can help, or "" if the process works."""
         node = self.node
         if node is None:
             return ""
@@ -79,7 +85,7 @@ def _is_behind(node: Node) -> bool:
 
 @asynccontextmanager
 async def reporting_health(health: Health, to: ServiceManager) -> AsyncIterator[None]:
-    """While the block runs, tell systemd that the process works, unless only a new start can help."""
+    """While the block runs, tell systemd that the process works, unless only a restart can help."""
     if to.watchdog_s is None:
         yield
         return

@@ -1,21 +1,22 @@
 """Keep one connection to one peer: dial, exchange Hellos, send, and dial again when it breaks or falls silent.
 
-A link carries what this node sends: Raft messages one way, and calls forwarded to the leader, whose
-answers come back on it. The peer's own messages arrive on the connection that the peer dialled.
+A link carries what this node sends: Raft messages, and calls forwarded to the leader, whose answers come back on it.
+The peer's own messages arrive on the connection that the peer dialled.
 
 Rules
-- Raft messages may be lost: while there is no connection they are dropped, and consensus gets one report.
-- A forwarded call may not: it is answered by the leader, or as "unknown" (bankd/driver/forwarding.py).
-- Both share one outbox, of which forwarding gets a part: Raft must not lose its connection to a
-  flood of calls. Beyond it, a call is refused before it is sent.
-- A connection whose TLS keys have carried much is replaced once no forwarded call waits on it. Until then it forwards no more.
-- A peer that leaves pings unanswered is gone, whatever TCP believes (`Keepalive`; tests/FAULTS.md, N06, N07).
-- Only links restart: at once after a connection that lasted, then with growing pauses, which a new start of the peer ends. A failure that comes again is counted
-  (logging_setup.py) until the link is up.
-- If no process listens any more where the peer was, its process has ended. A follower then replaces its leader without waiting for
-  the election timeout (core/raft/election.py). A peer that does not answer says nothing of the kind: it may be suspended.
-- When a peer refuses this node as an older copy of the data directory that it knows, the node restarts and refills (serve.py).
-  When a peer says that this node was removed, the node ends.
+- Raft messages may be lost. While there is no connection they are dropped, and Raft gets one report of that.
+- A forwarded call is never lost. It gets the leader's answer, or "unknown" (bankd/driver/forwarding.py).
+- Both share one outbox, but forwarding may fill only a part of it, because Raft must not lose its connection to a flood
+  of calls. Beyond that part, a call is refused before it is sent.
+- A connection whose TLS keys have carried much data is replaced as soon as no forwarded call waits on it. Until then it
+  forwards no further calls.
+- A peer that leaves pings unanswered is gone, even if TCP reports nothing (`Keepalive`; tests/FAULTS.md, N06, N07).
+- A link dials again at once after a connection that lasted, and then with growing pauses. A new start of the peer ends
+  the pause. A repeated failure is counted instead of logged (process/logging_setup.py) until the link is up.
+- If no process listens any more where the peer was, its process has ended. A follower then replaces its leader without
+  waiting for the election timeout (core/raft/election.py). Silence proves no such thing: the peer may be suspended.
+- When a peer refuses this node as an older copy of the data directory that it knows, the node restarts and refills
+  (serve.py). When a peer says that this node was removed, the node ends.
 """
 
 import logging
@@ -47,13 +48,14 @@ from bankd.wire.methods import Method
 
 log = logging.getLogger("bankd.node.links")
 
-CONNECT_S: Final = 2.0  # dial and exchange Hellos
+CONNECT_S: Final = 2.0  # to dial, and again to exchange Hellos
 RETRY_S_MIN: Final = 0.01  # a process that ends may close its listening socket last
 RETRY_S_MAX: Final = 1.0
-REDIAL_S: Final = 0.3  # dial a lost peer where it was, before its other addresses: they may not answer for CONNECT_S
+# For this long only the last address of a lost peer is dialled, because each of its others may take CONNECT_S.
+REDIAL_S: Final = 0.3
 FAILURES_MAX: Final = 100  # peers whose failures are remembered
 OUTBOX_BYTES_MAX: Final = 32 * 1024 * 1024  # a window of full AppendRequests to a peer that reads slowly
-FORWARDING_BYTES_MAX: Final = 8 * 1024 * 1024  # waiting there, of whatever kind: beyond, nothing is forwarded
+FORWARDING_BYTES_MAX: Final = 8 * 1024 * 1024  # no call is forwarded while more than this waits in the outbox
 
 assert FORWARDING_BYTES_MAX + FRAME_BYTES_MAX < OUTBOX_BYTES_MAX / 2, "forwarding must leave Raft its room"
 
@@ -80,10 +82,14 @@ class PeerLink:
         ping_interval_ticks: int,
         failures: dict[NodeId, RateLimitedLog],
     ) -> None:
-        """`connected` is called with the peer's Hello, `unreachable` when that connection has ended, and `refused` when no process listens
-        at its address any more.
+        """Make a link that is not connected yet.
 
-        `forwarded`: counts the calls of all links. `failures`: one log for each peer. It outlives the link, because a link to an unlisted peer may restart each second."""
+        `connected` is called with the peer's Hello, `unreachable` when that connection has ended, and `refused` when no
+        process listens at the peer's address any more.
+
+        `forwarded` counts the calls of all links. `failures` has one log for each peer. It outlives the link, because a
+        link to an unlisted peer may be replaced each second.
+        """
         self.peer = peer
         self.rtt_us = 0
         self.last_heard_s: float | None = None
@@ -99,13 +105,13 @@ class PeerLink:
         self._refused = refused
         self._ping_interval_ticks = ping_interval_ticks
         self._keepalive = Keepalive(ping_interval_ticks=ping_interval_ticks)
-        self.sender: FrameSender | None = None  # of the connection, if there is one
+        self.sender: FrameSender | None = None  # None while there is no connection
         self._forwarded = ForwardedCalls[ForwardedCall](forwarded_max, forwarded)
         self._ping_sent_s = 0.0
         self._address = ""  # dialled last
         self._reached_address = ""  # where the peer answered last
-        self._lost_s = 0.0  # since when there is no connection
-        self._attempts = 0  # since REDIAL_S after that
+        self._lost_s = 0.0  # when the last connection was lost
+        self._attempts = 0  # attempts since REDIAL_S after that; it selects the address
         self._attempt_scope = trio.CancelScope()
         self._pause_scope = trio.CancelScope()
         self._dialled_by: Start | None = None
@@ -125,7 +131,7 @@ class PeerLink:
     def _needs_new_keys(self) -> bool:
         return self.sender is not None and self.sender.tls is not None and self.sender.tls.needs_new_keys
 
-    # For the loop and the acceptor: never wait
+    # These methods never wait, so the loop and the acceptor can call them.
 
     def flush(self) -> None:
         """Send what is queued."""
@@ -135,10 +141,11 @@ class PeerLink:
     def forward(
         self, frame: Frame, reply_to: Caller, deadline_s: float, note: Note | None = None, trace: bytes = b""
     ) -> Refusal | None:
-        """Queue a call for the next flush, without decoding it, marked as forwarded; its answer goes to `reply_to`, and to `note`.
-        `trace` goes with it, if the peer takes traces.
+        """Queue a call for the next flush, marked as forwarded, without decoding it.
 
-        Returns why it was not sent, or None: then it is answered exactly once.
+        Its answer goes to `reply_to` and to `note`. `trace` is sent with it if the peer takes traces.
+
+        Return why the call was not sent, or None. In that case it is answered exactly once.
         """
         sender = self.sender
         if sender is None or self._needs_new_keys:
@@ -162,7 +169,7 @@ class PeerLink:
         return None
 
     def tick(self, now_s: float, ticks: int = 1) -> None:
-        """So many ticks have passed: queue a ping when it is time, notice silence, answer forwarded calls whose deadline has passed."""
+        """Let `ticks` pass: queue a ping if one is due, close a silent connection, and expire forwarded calls."""
         if self.sender is None:
             return
         match self._keepalive.tick(ticks):
@@ -183,12 +190,12 @@ class PeerLink:
             self.reconnect()
 
     def reconnect(self) -> None:
-        """Close the connection and dial again, because what this node's Hello said no longer holds. Unsent frames are lost."""
+        """Close the connection and dial again, to exchange new Hellos. Unsent frames are lost."""
         self.sender = None
         self._attempt_scope.cancel()
 
     def peer_dialled(self, start: Start) -> None:
-        """The peer has connected to this node. If it has just started, it waits for this link to learn what is committed."""
+        """Dial at once if the peer that connected has just started: it needs this link to learn what is committed."""
         if start != self._dialled_by:
             self._dialled_by = start
             self._pause_scope.cancel()
@@ -218,7 +225,7 @@ class PeerLink:
                 self._failed(group)
             lasted = trio.current_time() - began_s > RETRY_S_MAX
             pause_s = 0.0 if lasted else min(max(2 * pause_s, RETRY_S_MIN), RETRY_S_MAX)
-            # Half of the pause is drawn, so that nodes started together do not dial in step.
+            # Half of the pause is random, so that nodes that started together do not dial in step.
             with trio.CancelScope() as self._pause_scope:
                 await trio.sleep(pause_s * (0.5 + self._environment.random.below(500) / 1000))
 

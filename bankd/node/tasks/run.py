@@ -1,18 +1,17 @@
 """The tasks of a running node, and their graceful shutdown.
 
-    node nursery ── loop · receiver · timers · supplies · connections · snapshots    any failure ends the process
-       ├ links nursery ── one link per peer, as they come and go   restarts inside, with pauses
-       ├ gossiper ── one connection per address               each costs only itself
+    core nursery ── loop · receiver · timers · supplies · connections · snapshots   any failure ends the process
+       ├ links nursery ── one link per peer          a link that fails dials again, with pauses
+       ├ gossiper ── one connection per address      a failure ends only that connection
        └ handler nursery ── one task per connection
-          └ accept nursery ── listeners                       cancelled first at shutdown
+          └ accept nursery ── listeners              cancelled first at shutdown
 
-Shutdown is in this order: accept no new connections, transfer leadership, refuse new calls, finish those in progress. A leader that just
-stopped would cost its cluster an election timeout, so it transfers its leadership first and serves meanwhile. If a change of the
-members aborted the transfer, the node tries once more. All steps share `limits.drain_timeout`. Calls that are not finished by then
-get no answer: their callers see a lost connection.
+A shutdown has this order: accept no new connections, transfer the leadership, refuse new calls, and finish those in
+progress. A leader that simply stopped would cost its cluster an election timeout, so it transfers its leadership first,
+and serves meanwhile. If a membership change aborted the transfer, the node tries once more. All steps share
+`limits.drain_timeout`. Calls that are not finished by then get no answer: their callers see a lost connection.
 """
 
-import logging
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
@@ -36,14 +35,13 @@ from bankd.node.tasks.supply_watch import watch_supplies
 from bankd.node.tasks.watched_files import watch_files
 from bankd.snapshot.start import tick_s
 
-log = logging.getLogger("bankd.node.tasks")
-
 LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
-LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # consensus itself gives a transfer no longer
+LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # Raft itself gives up a transfer after this
 
-AGE_REFRESH_S: Final = 1.0  # a stale read of a healthy node is at most so old; it costs a tenth of the heartbeats
-HISTORY_CHECK_S: Final = 60.0  # one history file; 10 million transfers have 38
+# The greatest age of a stale read on a healthy node; refreshing it adds a tenth to the heartbeats.
+AGE_REFRESH_S: Final = 1.0
+HISTORY_CHECK_S: Final = 60.0  # between the checks of two history files; 10 million transfers have 38 files
 
 Listeners = list[trio.abc.Listener[Transport]]
 
@@ -78,7 +76,7 @@ async def run_tasks(
         core.start_soon(repair_history, node, worker_thread.run)
         async with trio.open_nursery() as links:
             links.start_soon(node.members.run)
-            async with trio.open_nursery() as handlers:  # ends after the accepting, with a deadline
+            async with trio.open_nursery() as handlers:  # ends after the listeners, with a deadline
                 async with trio.open_nursery() as accepting:  # cancelled first: no new connections
                     accepting.start_soon(
                         partial(trio.serve_listeners, acceptor.serve, listeners, handler_nursery=handlers)
@@ -128,7 +126,7 @@ async def _drain(config: Config, node: Node, acceptor: Acceptor) -> None:
     if node.replica.leads and node.links and was_changing:
         await node.transfer_leadership(min(patience_s, deadline_s - trio.current_time()))
     node.draining = True
-    node.tick()  # from now on there is one each time
+    node.tick()  # from now on the node takes every tick
     acceptor.send_goaway()
     with trio.CancelScope(deadline=deadline_s):
         await node.drained.wait()
