@@ -1,5 +1,6 @@
-"""Processor time of processes, in seconds, and what else the kernel counts for them. Other programs on the machine
-hardly change it, while they change every duration.
+"""Processor time of processes, in seconds, and what else the kernel counts for them.
+
+Other programs on the machine hardly change it, while they change every duration.
 """
 
 import os

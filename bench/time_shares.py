@@ -1,5 +1,6 @@
-"""Which parts of a node use its processor time: `python -m bench.time_shares`. Needs the right to trace processes, as
-root has it, and Go for the load generator of `bench.grpc_load`.
+"""Which parts of a node use its processor time: `python -m bench.time_shares`.
+
+Needs the right to trace processes, as root has it, and Go for the load generator of `bench.grpc_load`.
 
 The kernel counts its own share. Of the rest, py-spy looks 200 times a second which function holds the interpreter; a
 function of a library counts for the part that called it.

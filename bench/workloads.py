@@ -97,8 +97,9 @@ async def transfers(client: BankClient, *, callers: int, seconds: float, account
 
 @contextmanager
 def started_cluster(prepare: Callable[[LocalCluster], None] | None = None) -> Iterator[LocalCluster]:
-    """Three nodes with fsync, in a folder of their own. BENCH_DIR: where that is. `prepare` runs before their
-    first start.
+    """Three nodes with fsync, in a folder of their own.
+
+    BENCH_DIR: where that is. `prepare` runs before their first start.
     """
     with (
         tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,

@@ -48,6 +48,7 @@ class History:
 
 class RecordedClient:
     """Calls of one `BankClient`, none of which raises for what happened to the cluster.
+
     Use it in an `async with` block.
     """
 

@@ -1,4 +1,6 @@
-"""What the pages say is so: links and files exist, commands and snippets work, faults and promises are where they are cited."""
+"""What the pages say is so: links and files exist, commands and snippets work, faults and promises are where they
+are cited.
+"""
 
 import ast
 import re

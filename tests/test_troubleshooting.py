@@ -183,7 +183,8 @@ def marked_alone(config, data):
     (data / "REFILL").write_bytes(b"rot")
 
 
-# What is done to the directory of a node that has run, or to its configuration, by what the page says of the next start.
+# What is done to the directory of a node that has run, or to its configuration, by what the page says of the
+# next start.
 Wrong = Callable[[Config, Path], Config | None]
 REFUSALS = {
     '`DATA_DIR_FOREIGN`: "belongs to node"': another_node,

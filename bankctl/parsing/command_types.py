@@ -1,5 +1,6 @@
-"""The classes that describe a command line: commands, arguments, flags. `command_table` lists all commands
-with them.
+"""The classes that describe a command line: commands, arguments, flags.
+
+`command_table` lists all commands with them.
 """
 
 from collections.abc import Callable
@@ -29,8 +30,9 @@ class Argument:
 
 @attrs.frozen
 class Flag:
-    """A flag, given as `--word VALUE`. Without a metavar it is a switch. `default` is parsed as if it had
-    been typed.
+    """A flag, given as `--word VALUE`.
+
+    Without a metavar it is a switch. `default` is parsed as if it had been typed.
     """
 
     word: str

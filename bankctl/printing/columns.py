@@ -59,8 +59,9 @@ def to_the_millisecond(time_ns: int) -> str:
 
 
 def how_old(age_ms: int) -> str:
-    """Describe an age as an upper bound. A node knows only when its state was last confirmed;
-    it may still be current.
+    """Describe an age as an upper bound.
+
+    A node knows only when its state was last confirmed; it may still be current.
     """
     if age_ms == AGE_UNKNOWN_MS:
         return "of unknown age"

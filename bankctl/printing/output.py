@@ -198,8 +198,9 @@ class Printer:
         return styled(word, f"{BOLD};{style}", self.colored(self.host.stdout))
 
     def colored(self, stream: TextIO) -> bool:
-        """Whether to use colors. The first of these decides: --color, NO_COLOR, FORCE_COLOR,
-        and whether it is a terminal.
+        """Whether to use colors.
+
+        The first of these decides: --color, NO_COLOR, FORCE_COLOR, and whether it is a terminal.
         """
         environ = self.host.environ
         if self.color != "auto":

@@ -77,8 +77,9 @@ class Screen:
         self._write(f"{HOME}{drawn}{REST_OF_SCREEN}")
 
     def _stop_process(self) -> None:
-        """Suspend the process group, as the terminal normally does for Ctrl-Z. This returns when the process
-        is resumed.
+        """Suspend the process group, as the terminal normally does for Ctrl-Z.
+
+        This returns when the process is resumed.
         """
         self.__exit__(None, None, None)
         os.kill(0, signal.SIGTSTP)

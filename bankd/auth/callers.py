@@ -57,8 +57,9 @@ class Callers:
         self._by_token = {caller.token: caller for caller in callers.values() if caller.token}
 
     def with_hash(self, token_hash: str) -> Caller | None:
-        """Return the caller whose token has this hash. Only hashes are compared, so the time this takes reveals nothing
-        about tokens.
+        """Return the caller whose token has this hash.
+
+        Only hashes are compared, so the time this takes reveals nothing about tokens.
         """
         return self._by_token.get(token_hash)
 

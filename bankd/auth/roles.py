@@ -80,8 +80,9 @@ PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", 
 
 @attrs.frozen
 class Rights:
-    """What one caller may do. `accounts` and `prefixes` are a teller's; a prefix never means an account of
-    the system.
+    """What one caller may do.
+
+    `accounts` and `prefixes` are a teller's; a prefix never means an account of the system.
     """
 
     role: Role
@@ -107,6 +108,7 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
 
 def check_page(rights: Rights | None, path: str) -> Refusal | None:
     """Return why a caller may not read this page of the HTTP side, or None if it may.
+
     `rights` is None for an unknown caller.
     """
     roles = PAGES[path]

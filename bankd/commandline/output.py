@@ -108,8 +108,9 @@ class Stdout(TextIOWrapper):
 
 
 def discard_output(stream: TextIO) -> None:
-    """Drop what is written from now on, and what is still buffered. Otherwise the interpreter's last flush fails, and
-    the process ends with 120.
+    """Drop what is written from now on, and what is still buffered.
+
+    Otherwise the interpreter's last flush fails, and the process ends with 120.
     """
     with suppress(OSError):  # a stream without a descriptor is a test's
         nowhere = os.open(os.devnull, os.O_WRONLY)

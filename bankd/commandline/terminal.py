@@ -1,4 +1,5 @@
 """What a command shows and asks on a terminal: how far long work is, and a confirmation before it destroys something.
+
 And how Ctrl-C ends it.
 """
 

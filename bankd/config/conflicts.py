@@ -150,8 +150,9 @@ def gateway(config: Config) -> Iterator[Conflict]:
 
 
 def grpc(config: Config, section: str, plain: str, encrypted: str, others: Collection[str] = ()) -> Iterator[Conflict]:
-    """The addresses for gRPC clients, of a gateway or a node. `others` are the keys of the section's
-    other addresses.
+    """The addresses for gRPC clients, of a gateway or a node.
+
+    `others` are the keys of the section's other addresses.
     """
     values = attrs.asdict(getattr(config, section), recurse=False)
     if values[plain] and not (is_loopback(values[plain]) or values["allow_remote_plaintext"]):

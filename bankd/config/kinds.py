@@ -134,8 +134,9 @@ def parse_labels(value: object) -> tuple[tuple[str, str], ...]:
 
 
 def parse_levels(value: object) -> tuple[tuple[str, str], ...]:
-    """By module, sorted. Whether there is such a module is not checked: a later version may have moved it,
-    and must start all the same.
+    """By module, sorted.
+
+    Whether there is such a module is not checked: a later version may have moved it, and must start all the same.
     """
     levels: dict[str, str] = {}
     for item in [] if value == [] else parse_list(value):

@@ -14,7 +14,9 @@ COMMENT_COLUMNS = 100
 
 
 def annotated_file(values: Mapping[str, object] | None = None) -> str:
-    """A file to start from, every key with its help: the first of three nodes on loopback, except for the given values."""
+    """A file to start from, every key with its help: the first of three nodes on loopback, except for the
+    given values.
+    """
     given = values or {}
     blocks = [
         "\n".join([f"[{name}]", *(line for key in fields for line in annotated_key(key, given.get(key)))])

@@ -118,8 +118,9 @@ class Service:
 
 
 class Call(Stream):
-    """`fields` is its metadata, until its last request is handled. `timeout_s` is how long the client waits for the
-    answer. `on_end` is called when the call has ended.
+    """`fields` is its metadata, until its last request is handled.
+
+    `timeout_s` is how long the client waits for the answer. `on_end` is called when the call has ended.
 
     `on_cancel` is called if the client does not wait for the answer any more. `on_taken` is called once, when the
     client has taken all that `send` was given.

@@ -141,8 +141,9 @@ class Http2Connection:
     # The end of the connection
 
     def go_away(self) -> None:
-        """Ask the client to make new calls elsewhere. Once it has heard, and all calls are answered,
-        the connection is `finished`.
+        """Ask the client to make new calls elsewhere.
+
+        Once it has heard, and all calls are answered, the connection is `finished`.
         """
         if not self._going_away:
             self._going_away = True
@@ -196,8 +197,9 @@ class Http2Connection:
             stream.cancel()
 
     def _fail(self, code: ErrorCode, why: str) -> None:
-        """The client learns which streams were served. It may make the calls after them again by itself,
-        so none of those is served.
+        """The client learns which streams were served.
+
+        It may make the calls after them again by itself, so none of those is served.
         """
         if not self.finished:
             self.finished = self._going_away = True
@@ -210,6 +212,7 @@ class Http2Connection:
 
     def _fail_unread(self) -> None:
         """With any other code than NO_ERROR, libraries report calls under way as refused.
+
         They may have taken effect.
         """
         self._fail(ErrorCode.NO_ERROR, "too many answers wait for this client")
@@ -228,8 +231,9 @@ class Http2Connection:
         self._close(stream)
 
     def send_data(self, stream: Stream, data: bytes, trailers: bytes | None = None) -> None:
-        """Send as much as the client's windows allow, and the rest later. `trailers` are fields that end the stream
-        after that.
+        """Send as much as the client's windows allow, and the rest later.
+
+        `trailers` are fields that end the stream after that.
         """
         self.held_bytes += len(data)
         stream.unsent += data
@@ -497,8 +501,9 @@ class Http2Connection:
         stream.cancel()
 
     def _check_was_open(self, number: int) -> None:
-        """What comes for a stream that has ended was on its way. After `refuse_streams` this holds for newer
-        streams too.
+        """What comes for a stream that has ended was on its way.
+
+        After `refuse_streams` this holds for newer streams too.
         """
         if not number & 1 or (number > self._last_stream and self._takes_streams):
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not open")

@@ -49,8 +49,9 @@ AGE_VARIES: Final = 0.1  # so that clients that connected together do not connec
 
 @attrs.define(eq=False)
 class _Listener:
-    """`connections` are those that were accepted here and are still open, `by_host` how many each host has. `refused`
-    found no room since the last check.
+    """`connections` are those that were accepted here and are still open, `by_host` how many each host has.
+
+    `refused` found no room since the last check.
     """
 
     socket: socket.socket
@@ -77,8 +78,9 @@ class _Listener:
 
 
 class GrpcServer:
-    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS. Connections
-    live for about `age_s_max`, and end without a failed call. `turns` is for a process that has other work.
+    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS.
+
+    Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process that has other work.
     """
 
     def __init__(
@@ -166,8 +168,9 @@ class GrpcServer:
         return sum(connection.http2.greeted for listener in plain for connection in listener.connections)
 
     async def drain(self) -> None:
-        """Accept no more connections, ask clients to connect elsewhere, and wait until every call has its answer. A
-        client shows that it has the last ones by closing its side; it gets some seconds for that.
+        """Accept no more connections, ask clients to connect elsewhere, and wait until every call has its answer.
+
+        A client shows that it has the last ones by closing its side; it gets some seconds for that.
 
         Cancellation: the rest can be waited for with another call.
         """
@@ -355,6 +358,7 @@ class GrpcServer:
 
 def _listen(address: str) -> list[socket.socket]:
     """A socket at each place of `address` that this machine has: "localhost" names ::1 also where there is no IPv6.
+
     Raises OSError.
     """
     host, _, port = address.rpartition(":")

@@ -251,8 +251,10 @@ class Transport:
             return 0
 
     def _finish(self) -> None:
-        """Everything is sent. The client closes its side when it has read that. If this side closed first, what the
-        client sends meanwhile would make the kernel drop it.
+        """Everything is sent.
+
+        The client closes its side when it has read that. If this side closed first, what the client sends meanwhile
+        would make the kernel drop it.
         """
         self._lingers, self._quiet_checks = True, 0
         try:

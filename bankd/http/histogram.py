@@ -9,8 +9,9 @@ BOUNDS_S: Final = (
 
 
 class Histogram:
-    """`counts[i]` durations are at most BOUNDS_S[i] and longer than the bound before. The last count is of all that
-    are longer.
+    """`counts[i]` durations are at most BOUNDS_S[i] and longer than the bound before.
+
+    The last count is of all that are longer.
     """
 
     __slots__ = ("counts", "sum_s")

@@ -141,8 +141,9 @@ class HttpServer:
                 self._waiting.pop(scope, None)
 
     def _end_oldest(self) -> bool:
-        """End the oldest connection without rights, or else the one that has waited for a request the longest. False:
-        there is none.
+        """End the oldest connection without rights, or else the one that has waited for a request the longest.
+
+        False: there is none.
         """
         candidates = self._strangers or self._waiting
         oldest = next(iter(candidates), None)

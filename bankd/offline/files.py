@@ -65,8 +65,9 @@ def is_directory(path: Path) -> bool:
 
 
 def first_bytes(path: Path, size: int) -> bytes:
-    """Return up to `size` bytes from the beginning of a file. Raises FileUnusable: it is not there, no file,
-    or not for us to read.
+    """Return up to `size` bytes from the beginning of a file.
+
+    Raises FileUnusable: it is not there, no file, or not for us to read.
     """
     with closing(open_read_only(path)) as file:
         return file.pread(size, 0)

@@ -33,8 +33,10 @@ class Finding:
 
 @attrs.frozen
 class FileLine:
-    """One file and its content. `indexes`: of a segment the lowest and the highest of its entries; of a snapshot
-    those that it covers."""
+    """One file and its content.
+
+    `indexes`: of a segment the lowest and the highest of its entries; of a snapshot those that it covers.
+    """
 
     file: str
     size: int

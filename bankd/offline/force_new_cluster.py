@@ -79,8 +79,9 @@ class Survivor:
 
 
 def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
-    """Print what the node has and what may be lost, ask for confirmation, and begin the new cluster. `give_up`:
-    the name, if a flag gave it.
+    """Print what the node has and what may be lost, ask for confirmation, and begin the new cluster.
+
+    `give_up`: the name, if a flag gave it.
 
     Raises:
       NotConfirmed, SurvivorUnusable, FileUnusable, DataDirForeign, DataDirLocked, DataDirUnusable: nothing was changed.

@@ -60,8 +60,9 @@ class NotRecovered(NodeError):
 
 
 def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
-    """Describe the plan, ask for confirmation, carry it out, and return the exit code. `token`: an operator's,
-    if the cluster wants one.
+    """Describe the plan, ask for confirmation, carry it out, and return the exit code.
+
+    `token`: an operator's, if the cluster wants one.
 
     Raises:
       DataDirUnusable, DataDirLocked: the directory holds something else, or is in use.
@@ -102,8 +103,9 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
 
 
 def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
-    """Return the identity of a directory that an earlier attempt made, or in which nothing was written. None:
-    empty or missing.
+    """Return the identity of a directory that an earlier attempt made, or in which nothing was written.
+
+    None: empty or missing.
 
     Raises:
       DataDirUnusable: it holds something else.

@@ -33,8 +33,9 @@ STATE_FILE: Final = f"{WAL}/{STATE}"
 
 @attrs.frozen
 class FileCheck(Generic[T]):
-    """One small file. `lines` is empty if there is none; `content` is None then, and if the disk does not give
-    it back.
+    """One small file.
+
+    `lines` is empty if there is none; `content` is None then, and if the disk does not give it back.
     """
 
     file: str

@@ -74,8 +74,9 @@ class SnapshotCheck:
 
 
 def _temporary_store(ids_directory: Path | None) -> HistoryStore:
-    """Return a place for an id index, which is deleted with the store. It begins with links to the segments
-    in `ids_directory`.
+    """Return a place for an id index, which is deleted with the store.
+
+    It begins with links to the segments in `ids_directory`.
 
     What is checked is not written to, and an index in memory would take 15 bytes for each transfer.
     """
@@ -120,8 +121,9 @@ def check_own_snapshot(path: Path, file: str, cluster_id: ClusterId | None) -> S
 
 
 def as_start_uses_it(found: SnapshotCheck) -> SnapshotCheck:
-    """Return the check of a snapshot that lists a damaged history file. It is no damage of the snapshot if a start
-    needs only the ids of that file.
+    """Return the check of a snapshot that lists a damaged history file.
+
+    It is no damage of the snapshot if a start needs only the ids of that file.
     """
     if not found.is_foreign and place_in_log(found.path.name) == (found.index, found.term):
         usable = attrs.evolve(found, damage=None, lacks_history=True)

@@ -57,8 +57,11 @@ class Start:
 
 @attrs.frozen
 class Evidence:
-    """What was found. `identity`: from a sound META; `snapshots`: all, the newest last; `met`: the nodes in PEERS;
-    `history_damaged`: a history file is damaged or missing."""
+    """What was found.
+
+    `identity`: from a sound META; `snapshots`: all, the newest last; `met`: the nodes in PEERS; `history_damaged`: a
+    history file is damaged or missing.
+    """
 
     identity: Identity | None
     marker: FileCheck[RefillMarker]

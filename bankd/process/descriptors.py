@@ -60,8 +60,9 @@ def raise_open_files_max() -> int:
 
 
 def grpc_connections_max(open_files_max: int) -> int:
-    """Return how many gRPC clients may connect at each of the two addresses. Together they get at most half of
-    the files.
+    """Return how many gRPC clients may connect at each of the two addresses.
+
+    Together they get at most half of the files.
     """
     return min(GRPC_CONNECTIONS_MAX, open_files_max // 4)
 

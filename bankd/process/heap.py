@@ -36,8 +36,9 @@ def tune_heap() -> None:
 
 
 def freeze_state() -> None:
-    """Collect garbage once, and freeze the surviving objects. A node calls this after reading its disk and before
-    it serves.
+    """Collect garbage once, and freeze the surviving objects.
+
+    A node calls this after reading its disk and before it serves.
     """
     gc.collect()
     gc.freeze()
@@ -52,8 +53,9 @@ def freeze_live_objects() -> None:
 
 
 def collect_frozen_objects() -> None:
-    """Free the objects of a node that has stopped within this process. They are frozen,
-    so no other collection frees them.
+    """Free the objects of a node that has stopped within this process.
+
+    They are frozen, so no other collection frees them.
     """
     gc.unfreeze()
     gc.collect()

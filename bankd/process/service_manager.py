@@ -35,8 +35,9 @@ class ServiceManager:
         return cls(variables.get("NOTIFY_SOCKET", ""), int(limit_us) / 1e6 if limit_us.isdecimal() else None)
 
     def notify(self, state: str) -> None:
-        """Send a state to systemd. This never blocks, and ignores errors,
-        because systemd may be briefly unavailable.
+        """Send a state to systemd.
+
+        This never blocks, and ignores errors, because systemd may be briefly unavailable.
         """
         if not self.address:
             return

@@ -195,8 +195,9 @@ def _issue(
     days: int,
     replace: bool,
 ) -> None:
-    """Write the certificates of nodes or clients. Warn if one loses hosts or expires early.
-    Raises the same errors as `run`.
+    """Write the certificates of nodes or clients.
+
+    Warn if one loses hosts or expires early. Raises the same errors as `run`.
     """
     if CA in names:
         raise FileUnusable(f"{directory / CA}.pem is the certificate of the CA (choose another name)")

@@ -1,5 +1,6 @@
-"""Backups in a folder: a snapshot, and beside it the history files that it lists. Later backups share these files, so
-each adds only what is new.
+"""Backups in a folder: a snapshot, and beside it the history files that it lists.
+
+Later backups share these files, so each adds only what is new.
 """
 
 from collections.abc import Callable
@@ -23,7 +24,7 @@ from bankd.types import ClusterId
 PIECE_BYTES: Final = 1 << 20
 FIRST_PART: Final = 1  # asking for the first byte gives a whole part, which has the header
 
-# Reads the stream of a snapshot (snapshot_format.py) from `begin` on, and passes it on,
+# Reads the stream of a snapshot (storage/snapshots/format.py) from `begin` on, and passes it on,
 # up to the byte `end` or the end of a part.
 Fetch = Callable[[int, int, Callable[[bytes], object]], None]
 
@@ -107,8 +108,9 @@ def _content_id(path: Path) -> bytes:
 
 @attrs.frozen
 class PendingBackup:
-    """A snapshot that was fetched, and still has a temporary name. `draft.publish(name)` follows when it
-    is verified.
+    """A snapshot that was fetched, and still has a temporary name.
+
+    `draft.publish(name)` follows when it is verified.
     """
 
     draft: PendingFile

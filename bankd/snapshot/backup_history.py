@@ -93,8 +93,9 @@ class BackupHistory:
         return self._readers[file]
 
     def filed(self) -> Filed | None:
-        """Return what the snapshot's state has in files, without an index of ids. Raises SnapshotDamaged:
-        their rows have gaps.
+        """Return what the snapshot's state has in files, without an index of ids.
+
+        Raises SnapshotDamaged: their rows have gaps.
         """
         files, ends = self._snapshot.header.files, dict.fromkeys(RowKind, 0)
         for file in files:
@@ -106,6 +107,7 @@ class BackupHistory:
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> None:
         """Read all transfers, and check that opening balances and transfers give the balances (M4).
+
         `watch` gets the bytes that were read.
 
         Raises SnapshotDamaged: they do not, or a file is not the one that the snapshot lists.

@@ -54,8 +54,9 @@ class Content:
 
 @attrs.frozen
 class Found:
-    """The result of `verify`: `content` of a sound file, or `damage`. Header and configuration of a damaged file are
-    present if they can be read, but may be wrong.
+    """The result of `verify`: `content` of a sound file, or `damage`.
+
+    Header and configuration of a damaged file are present if they can be read, but may be wrong.
     """
 
     size_bytes: int
@@ -121,6 +122,7 @@ def open_read_only(path: Path) -> OsFile:
 
 def refuse_backup_folder(path: Path) -> None:
     """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one.
+
     Their names begin with their index.
     """
     if backups := [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]:
@@ -128,8 +130,9 @@ def refuse_backup_folder(path: Path) -> None:
 
 
 def read_state(reader: SnapshotReader, watch: Watch = lambda _size, _total: None, filed: Filed | None = None) -> State:
-    """Read the whole snapshot and return the state that it is. `filed`: its history files; None: they are looked for,
-    and ids in them are not known.
+    """Read the whole snapshot and return the state that it is.
+
+    `filed`: its history files; None: they are looked for, and ids in them are not known.
 
     Raises:
       SnapshotDamaged: its bytes, its rows or its header are wrong.

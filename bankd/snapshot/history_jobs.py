@@ -54,8 +54,9 @@ class HistoryJobs:
         return self.reading_rows, self.reading_pages, self.checking, self.tidying
 
     def list_files(self, files: tuple[HistoryFile, ...]) -> None:
-        """A durable snapshot lists these files. All nodes make the same ones, so a shorter list is that of an
-        older state.
+        """A durable snapshot lists these files.
+
+        All nodes make the same ones, so a shorter list is that of an older state.
         """
         if len(files) > len(self._files):
             self._files = files

@@ -1,6 +1,8 @@
-"""Read from history files for the ledger: the rows with certain ids, a page of a history, or past balances (core/ledger/filed.py).
+"""Read from history files for the ledger: the rows with certain ids, a page of a history, or past
+balances (core/ledger/filed.py).
 
-A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the interpreter's lock.
+A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the
+interpreter's lock.
 """
 
 from bisect import bisect_left, bisect_right
@@ -147,7 +149,9 @@ def apply_entry(
 
 
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
-    """For an entry, that is one row for each id, however often it was reversed: reading all reversals could take more memory than a node has."""
+    """For an entry, that is one row for each id, however often it was reversed: reading all reversals could take more
+    memory than a node has.
+    """
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
     def note(id_: str, found: Found) -> None:
@@ -291,7 +295,10 @@ def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
 
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[PageRead]:
-    """An account held what it held before its next transfer. So only the files since the log index are read, in order."""
+    """An account held what it held before its next transfer.
+
+    So only the files since the log index are read, in order.
+    """
     begin = yield from blocking(partial(files.first_row_behind, wanted.at_index))
     found = dict[int, int]()
     while begin < wanted.end:

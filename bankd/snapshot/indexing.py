@@ -1,13 +1,16 @@
-"""Keep the id index of a node (storage/history/id_index.py): add history files to it, merge its segments, and make damaged ones again.
+"""Keep the id index of a node (storage/history/id_index.py): add history files to it, merge its segments, and make
+damaged ones again.
 
-Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a start; one call waits for
-another. `tidy` replaces segments that are there already. So a merge that takes a minute delays no snapshot.
+Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a
+start; one call waits for another. `tidy` replaces segments that are there already.
+So a merge that takes a minute delays no snapshot.
 
-A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further `tidy`, does a
-share of it. Short merges go on meanwhile, and other long ones wait.
+A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further `tidy`,
+does a share of it. Short merges go on meanwhile, and other long ones wait.
 
-A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it replaces are deleted later. So
-after a crash there may be too many, and a start takes the longest ones that fit its files.
+A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it
+replaces are deleted later. So after a crash there may be too many, and a start takes the longest ones that fit
+its files.
 
 If the disk has no room, the segment of a single file stays in memory, and a merge is left for later.
 """
@@ -73,7 +76,10 @@ class Indexer:
         report: Report = no_report,
         collected: Mapping[HistoryFile, TableBuilder] | None = None,
     ) -> Work[Filed | None]:
-        """Index all files that a snapshot lists, and return them for its ledger. `collected`: ids that need not be read."""
+        """Index all files that a snapshot lists, and return them for its ledger.
+
+        `collected`: ids that need not be read.
+        """
         while self._is_adding:
             yield None
         self._is_adding = True
@@ -93,7 +99,8 @@ class Indexer:
     ) -> Work[None]:
         index = self._indexes[kind]
         if not _fits(index.files, files):
-            # One of two states is wrong, and will be replaced. Until then its ledger keeps the old index, whose look-ups may fail.
+            # One of two states is wrong, and will be replaced. Until then its ledger keeps the old index, whose
+            # look-ups may fail.
             index = self._indexes[kind] = IdIndex(tuple(takewhile(lambda one: _fits(one.contents.files, files), index.segments)))  # fmt: skip
         number, end_row, added = len(index.files), index.end_row, list[Segment]()
         if number >= len(files):
@@ -113,9 +120,12 @@ class Indexer:
         yield from blocking(partial(index.append, loaded))
 
     def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
-        """Return the first of these segments that has the ids of the right files and a sound filter. Its buckets are checked when they are read.
+        """Return the first of these segments that has the ids of the right files and a sound filter.
 
-        It may have more files than a snapshot lists, if that is not the newest. These must be there, or the segment could not be made again.
+        Its buckets are checked when they are read.
+
+        It may have more files than a snapshot lists, if that is not the newest. These must be there, or the segment
+        could not be made again.
         """
         for name in names:
             with suppress(SegmentUnusable):
@@ -156,7 +166,9 @@ class Indexer:
         return builder
 
     def _merge_and_load(self, segments: Sequence[Segment], draft_name: str) -> Work[list[Segment]]:
-        """Merge the segments that were just made before their filters are loaded: those of single files would take three times the memory."""
+        """Merge the segments that were just made before their filters are loaded: those of single files would take
+        three times the memory.
+        """
         merged = list[Segment]()
         for is_new, following in groupby(segments, lambda segment: segment.filter is None):
             for group in merges([*following]):
@@ -169,7 +181,10 @@ class Indexer:
         return merged
 
     def _begin_merge(self, segments: Sequence[Segment], draft_name: str) -> Work[SegmentDraft]:
-        """Raises as a draft does. It does not begin if it would take the room that writes need: it would be tried again and again."""
+        """Raises as a draft does.
+
+        It does not begin if it would take the room that writes need: it would be tried again and again.
+        """
         contents = Contents.joined([segment.contents for segment in segments])
         yield from blocking(lambda: self._store.require_room_for(ID_BYTES * contents.records))
         return (yield from SegmentDraft.begin(self._store, contents, segments, draft_name))
@@ -177,8 +192,10 @@ class Indexer:
     # Tidying
 
     def tidy(self, listed: Sequence[HistoryFile]) -> Work[bool]:
-        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are not used. Return whether
-        a long merge had its share, so that another call may find more to do.
+        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are
+        not used.
+
+        Return whether a long merge had its share, so that another call may find more to do.
 
         Raises SegmentUnusable: a merge found a damaged one, which the next call makes again.
         """
@@ -198,14 +215,18 @@ class Indexer:
         return has_long_merge
 
     def _groups(self, index: IdIndex, files: int) -> list[Sequence[Segment]]:
-        """Return what is to be merged among the segments of the first files, before and after those of the long merge."""
+        """Return what is to be merged among the segments of the first files, before and after those of the
+        long merge.
+        """
         merging = () if self._long_merge is None else self._long_merge.segments
         listed = [segment for segment in index.segments if segment.contents.files[-1].number < files]
         runs = [[*run] for is_merging, run in groupby(listed, merging.__contains__) if not is_merging]
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
-        """The last segments of a long merge become one first: until it ends, each of them costs every new id a look at a filter."""
+        """The last segments of a long merge become one first: until it ends, each of them costs every new id a look at
+        a filter.
+        """
         last = group[-1].contents.files[-1].number
         short = group
         if last - group[0].contents.files[0].number + 1 >= LONG_MERGE_FILES_MIN:
@@ -262,7 +283,10 @@ class Indexer:
             self._store.delete_segments([name for name in self._store.segment_names() if name not in used])
 
     def check(self, file: HistoryFile) -> None:
-        """Read as much of the index as one history file adds; for all files, that is all of it. Blocks. Raises SegmentUnusable."""
+        """Read as much of the index as one history file adds; for all files, that is all of it.
+
+        Blocks. Raises SegmentUnusable.
+        """
         for segment in self._segments():
             files = segment.contents.files
             if file in files:
@@ -275,19 +299,25 @@ class Indexer:
 def _share_files(files: int) -> int:
     """Return how many files' ids are merged for each new file: one more than it takes to keep up.
 
-    Long merges make segments of 32 files, of 64, and so on. Half of all ids pass through each of these sizes; the others skip it.
+    Long merges make segments of 32 files, of 64, and so on. Half of all ids pass through each of these sizes;
+    the others skip it.
     """
     sizes = (files // LONG_MERGE_FILES_MIN).bit_length()
     return max(-(-sizes // 2) + 1, SHARE_FILES_MIN)
 
 
 def _fits(indexed: Sequence[HistoryFile], files: Sequence[HistoryFile]) -> bool:
-    """Whether indexed files are the same as all those of their kind that a snapshot lists, as far as it has any with their numbers."""
+    """Whether indexed files are the same as all those of their kind that a snapshot lists, as far as it has any with
+    their numbers.
+    """
     return all(file == files[file.number] for file in indexed if file.number < len(files))
 
 
 def _replace(index: IdIndex, old: Sequence[Segment], new: Sequence[Segment]) -> None:
-    """Free the old filters first: both at once may take 160 MB more. Meanwhile ids are in doubt, which costs look-ups and nothing else."""
+    """Free the old filters first: both at once may take 160 MB more.
+
+    Meanwhile ids are in doubt, which costs look-ups and nothing else.
+    """
     index.replace(old, new)
     for segment in old:
         segment.filter = None

@@ -1,21 +1,24 @@
 """Take snapshots of this node, send them to followers, and receive those of the leader.
 
-Each kind of work has its own queue, so that none waits for another. `taking` has one long job for each snapshot. `sending` and `receiving` have one
-short job for each chunk; the job of the last received chunk restores the whole snapshot. All of them use the same store,
-so the driver makes one blocking call at a time, across all queues.
+Each kind of work has its own queue, so that none waits for another. `taking` has one long job for each snapshot.
+`sending` and `receiving` have one short job for each chunk; the job of the last received chunk restores the whole
+snapshot. All of them use the same store, so the driver makes one blocking call at a time, across all queues.
 
 What happens after a failure:
-- No room on the disk: the file is abandoned, and the node continues. Its own snapshot is tried again later, the leader's when the leader asks.
+- No room on the disk: the file is abandoned, and the node continues. Its own snapshot is tried again later, the
+  leader's when the leader asks.
 - A chunk, or the whole, is not what the leader announced: the received part is dropped, and the transfer begins again.
 - A newer program or another cluster wrote it: it is ignored from then on, because the same bytes would fail again.
 - A snapshot of this node cannot be read: the replica takes a new one.
-- The node lacks memory for a snapshot of the leader beside its own state: it restarts with the snapshot. If even that does not fit, it is ignored.
+- The node lacks memory for a snapshot of the leader beside its own state: it restarts with the snapshot. If even that
+  does not fit, it is ignored.
 - A snapshot is deleted before any of it was sent: the follower gets a newer one.
 - Any other disk error ends the node, because the log is on the same disk.
 
 After each sealed snapshot, taken or received, the log is pruned up to the index that two snapshots cover.
 
-Since cluster version 5, taking a snapshot begins with writing the oldest rows to history files (history.py). history_jobs.py looks after these.
+Since cluster version 5, taking a snapshot begins with writing the oldest rows to history files (history.py).
+history_jobs.py looks after these.
 """
 
 from collections.abc import Callable
@@ -83,9 +86,12 @@ class _HistoryUnusable(Exception):
 
 @attrs.define(eq=False)
 class SnapshotManager:
-    """`post` hands an event to the replica, `log_event` reports a `SnapshotEvent` for the log: the event, the index, and details.
-    `prune` deletes what of the log is covered up to an index, and returns how many files. `sent_bytes` of a snapshot
-    go into one message."""
+    """`post` hands an event to the replica, `log_event` reports a `SnapshotEvent` for the log:
+    the event, the index, and details.
+
+    `prune` deletes what of the log is covered up to an index, and returns how many files.
+    `sent_bytes` of a snapshot go into one message.
+    """
 
     _store: SnapshotStore
     _cluster_id: ClusterId
@@ -104,9 +110,8 @@ class SnapshotManager:
     sending: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX))
     receiving: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX, urgent=True))
     sealed_bytes: int = attrs.field(init=False, default=0)  # the room that sealed snapshots take
-    newest_time_ns: int = attrs.field(
-        init=False, default=0
-    )  # of the last entry in the newest snapshot; 0: there is none
+    # Of the last entry in the newest snapshot; 0: there is none.
+    newest_time_ns: int = attrs.field(init=False, default=0)
     _readers: dict[SnapshotRef, SnapshotReader] = attrs.field(init=False, factory=dict)
     _received_index: LogIndex = attrs.field(init=False, default=LogIndex(0))
     _lately_read: set[SnapshotRef] = attrs.field(init=False, factory=set)  # since the last one was sealed
@@ -123,7 +128,9 @@ class SnapshotManager:
         return self.taking, self.sending, self.receiving, *self.history.job_queues
 
     def due_history_bytes(self, ledger: Ledger) -> int:
-        """Estimate the room for the next file of transfers, with its ids, if the ledger has all of them; otherwise 0."""
+        """Estimate the room for the next file of transfers, with its ids, if the ledger has all of them;
+        otherwise 0.
+        """
         filed = ledger.filed
         if ledger.transfer_count - (0 if filed is None else filed.rows) < self._file_rows:
             return 0
@@ -150,7 +157,10 @@ class SnapshotManager:
     # Taking
 
     def _take_in_time(self, due: SnapshotDue) -> Work[None]:
-        """Rows that come meanwhile stay in memory. So the faster they come, the more of the event loop a snapshot takes."""
+        """Rows that come meanwhile stay in memory.
+
+        So the faster they come, the more of the event loop a snapshot takes.
+        """
         return keeping_pace(self._take(due), lambda: due.state.later_rows // ROWS_PER_SLICE)
 
     def _take(self, due: SnapshotDue) -> Work[None]:
@@ -309,7 +319,8 @@ class SnapshotManager:
     def _delete_covered(self, covered_index: LogIndex) -> Work[int]:
         """After a snapshot was sealed, delete the log that is no longer needed. Return how many segments that were.
 
-        Snapshots that were deleted, and not read since the last one was sealed, are closed. That frees their room on the disk.
+        Snapshots that were deleted, and not read since the last one was sealed, are closed.
+        That frees their room on the disk.
         """
         pruned = yield from blocking(lambda: self._prune(covered_index))
         for snapshot in [*self._readers]:
@@ -393,7 +404,10 @@ class SnapshotManager:
 
 
 def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
-    """How many rows the snapshot has, by its head. Those in history files count less, because only their ids take memory."""
+    """How many rows the snapshot has, by its head.
+
+    Those in history files count less, because only their ids take memory.
+    """
     chunks = incoming.chunks()
     chunk = yield from blocking(lambda: next(chunks, b""))
     head = next(blocks_of(chunk, f"snapshot {incoming.snapshot.index}"), None)
@@ -401,7 +415,10 @@ def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
 
 
 def _write(due: SnapshotDue, filed: Filed | None, writer: SnapshotWriter, report: Report) -> Work[None]:
-    """Encode the state block by block, a slice each, and write it in chunks. Joining a chunk takes longer than a slice."""
+    """Encode the state block by block, a slice each, and write it in chunks.
+
+    Joining a chunk takes longer than a slice.
+    """
     blocks: list[bytes] = []
     size, rows = 0, due.state.head.rows - (0 if filed is None else filed.rows + filed.requests)
     for number, block in enumerate(due.state.blocks(filed)):

@@ -127,8 +127,10 @@ class Source(Protocol):
 def restore(
     snapshot: SnapshotRef, source: Source, report: Report = no_report, filed: Filed | None = None
 ) -> Work[State]:
-    """Build the state, a block a slice. Reading the next chunk is a call that blocks, and so are the last checks, which
-    go through all accounts. `filed`: its history files.
+    """Build the state, a block a slice.
+
+    Reading the next chunk is a call that blocks, and so are the last checks, which go through all accounts. `filed`:
+    its history files.
 
     Raises:
       SnapshotDamaged: the file is damaged, holds no valid ledger, or its header does not match it.

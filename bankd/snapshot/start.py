@@ -137,8 +137,9 @@ def open_disk(
     version_max: int = CLUSTER_VERSION_NEWEST,
     report: Report = no_report,
 ) -> Opened:
-    """Open the data directory and read what it holds; on the first start, make it. Blocks.
-    Nothing stays open if it fails.
+    """Open the data directory and read what it holds; on the first start, make it.
+
+    Blocks. Nothing stays open if it fails.
 
     `new_u64` draws what must not repeat: the directory id, and the nonces of segments and of starts. `loss`: what the
     process before this one, or this one before it restarted, found out; `boots_seen`: how many starts its peers said
@@ -217,8 +218,9 @@ def _min_free_bytes(storage: StorageSection, disk: Disk, path: Path) -> int:
 
 
 def _voters(config: Config, peers: PeerStarts, restored: Restored | None) -> frozenset[NodeId]:
-    """All nodes that may be voters. Some voters may be known to a damaged log alone,
-    so every known peer counts as one.
+    """All nodes that may be voters.
+
+    Some voters may be known to a damaged log alone, so every known peer counts as one.
     """
     voters = frozenset(_first_addresses(config)) if restored is None else restored.state.configuration.voters
     return voters | peers.seen.keys()
@@ -317,8 +319,10 @@ def make_replica(
     entry_bytes_max: int = ENTRY_BYTES_MAX,
     snapshot_rows: int = SNAPSHOT_ROWS,
 ) -> Replica:
-    """The replica as restored from disk. Nothing after the snapshot, or after the first entry, is applied: the next
-    leader says how far to go. The restored state is given away.
+    """The replica as restored from disk.
+
+    Nothing after the snapshot, or after the first entry, is applied: the next leader says how far to go.
+    The restored state is given away.
 
     `random` draws election timeouts: they only have to differ between nodes. `options` None: `raft_options`.
     `snapshot_rows`: see `SnapshotPolicy`.

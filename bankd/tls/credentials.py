@@ -44,8 +44,9 @@ class CertificateFiles:
 
 
 class Credentials:
-    """`dialing` and `accepting` are the contexts for new connections. `name` is the one in the certificate,
-    if there is any.
+    """`dialing` and `accepting` are the contexts for new connections.
+
+    `name` is the one in the certificate, if there is any.
     """
 
     name: CertificateName | None
@@ -126,8 +127,9 @@ class Credentials:
 
 
 def _do_handshake(dialing: SSLContext, accepting: SSLContext, *, verifies_acceptor: bool) -> TlsSession:
-    """Return the acceptor, which has seen our certificate. A client's certificate is not valid for an acceptor.
-    Raises TlsFailed.
+    """Return the acceptor, which has seen our certificate.
+
+    A client's certificate is not valid for an acceptor. Raises TlsFailed.
     """
     modes = dialing.verify_mode, accepting.verify_mode
     dialing.verify_mode = CERT_REQUIRED if verifies_acceptor else CERT_NONE

@@ -91,8 +91,9 @@ class TlsSession:
         return self._outgoing.pending > 0
 
     def send(self, data: bytes = b"") -> bytes:
-        """Encrypt `data`, and return all output for the socket. Never fails: if the session is broken,
-        the data is dropped.
+        """Encrypt `data`, and return all output for the socket.
+
+        Never fails: if the session is broken, the data is dropped.
         """
         if not self.established:
             self._waiting.append(data)

@@ -1,3 +1,4 @@
-"""Spans of OpenTelemetry. Only modules of this package import it, and others import them only while tracing is
-on (setup.py).
+"""Spans of OpenTelemetry.
+
+Only modules of this package import it, and others import them only while tracing is on (setup.py).
 """

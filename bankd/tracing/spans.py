@@ -47,8 +47,9 @@ def make_tracer() -> Tracer:
 
 
 def name_of(method: int) -> str:
-    """Such as "SubmitTransfers". For a method that this node does not know, as a newer client may call,
-    the name of the system.
+    """Such as "SubmitTransfers".
+
+    For a method that this node does not know, as a newer client may call, the name of the system.
     """
     return Method(method).name.title().replace("_", "") if method in METHODS else SYSTEM
 

@@ -18,8 +18,9 @@ TRIAL_CALLS: Final = 20  # of each caller, to see how many it can make in the ti
 
 @attrs.frozen
 class Callers:
-    """`program` is the load generator. `begin` is called when the measured calls begin,
-    and its result is returned with them.
+    """`program` is the load generator.
+
+    `begin` is called when the measured calls begin, and its result is returned with them.
     """
 
     program: Path

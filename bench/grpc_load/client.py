@@ -48,6 +48,7 @@ def run(
     program: Path, addresses: Sequence[str], method: str, callers: Sequence[Sequence[bytes]], connections: int
 ) -> Calls:
     """Each caller sends its requests one after the other, all callers at the same time.
+
     All have the same number of requests.
     """
     requests = b"".join(pack(">I", len(request)) + request for caller in callers for request in caller)

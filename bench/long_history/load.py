@@ -29,8 +29,9 @@ NEW_NODE: Final = NodeId("n4")
 
 @attrs.define(eq=False)
 class Bank:
-    """A cluster that runs, and its client. `memory_max`: the most anonymous memory that a node was seen with,
-    in bytes.
+    """A cluster that runs, and its client.
+
+    `memory_max`: the most anonymous memory that a node was seen with, in bytes.
     """
 
     cluster: LocalCluster

@@ -48,8 +48,9 @@ ROWS: Final = (
 
 
 class Comparison:
-    """The figures of all rounds. Those of one round were measured one right after the other,
-    so their ratio is what counts.
+    """The figures of all rounds.
+
+    Those of one round were measured one right after the other, so their ratio is what counts.
     """
 
     def __init__(self, systems: Sequence[str]) -> None:

@@ -167,8 +167,9 @@ class Postgres:
     def _send(
         self, connections: Sequence[psycopg.Connection], function: str, accounts: int, goes_on: Callable[[int], bool]
     ) -> int:
-        """Send batches through all connections at the same time. Each asks with its own number of transfers whether to
-        go on.
+        """Send batches through all connections at the same time.
+
+        Each asks with its own number of transfers whether to go on.
         """
 
         def send(connection: psycopg.Connection) -> int:
@@ -212,8 +213,9 @@ def rates_of_progress(lines: Iterable[str]) -> Iterator[float]:
 
 
 def latencies_of_log(log: str) -> list[float]:
-    """Milliseconds. A line of pgbench's log begins with the client, the number of the transaction,
-    and its microseconds.
+    """Milliseconds.
+
+    A line of pgbench's log begins with the client, the number of the transaction, and its microseconds.
     """
     return [int(line.split()[2]) / 1e3 for line in log.splitlines()]
 

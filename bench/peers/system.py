@@ -24,6 +24,7 @@ class SystemFailed(Exception):
 @attrs.frozen
 class Measured:
     """`value` is in the unit of its row: operations per second, or milliseconds.
+
     Processor time is that of one operation.
     """
 

@@ -32,8 +32,9 @@ def extend(crc, data):
 
 @attrs.frozen
 class Program:
-    """The sources of a version. `prefix`: words in front of a command that have Python import them,
-    and not this checkout's.
+    """The sources of a version.
+
+    `prefix`: words in front of a command that have Python import them, and not this checkout's.
     """
 
     sources: Path

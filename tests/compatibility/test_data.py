@@ -175,8 +175,9 @@ def test_raise_of_the_cluster_version_changes_nothing_that_is_stored(stored):
 
 @pytest.mark.parametrize(("version", "files"), [(5, 7), (6, 12)])
 def test_backup_with_history_files_is_sound(version, files, capsys):
-    """The sets have too few transfers for one. These have files of 8 transfers, and the bank of
-    tests/snapshot/test_streams.py.
+    """The sets have too few transfers for one.
+
+    These have files of 8 transfers, and the bank of tests/snapshot/test_streams.py.
     """
     assert main(["verify", str(DATA.with_name("backups") / f"version-{version}.snap"), "-o", "json"]) == Exit.OK
     found = json.loads(capsys.readouterr().out)

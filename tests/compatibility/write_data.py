@@ -173,6 +173,7 @@ def move(bank, name, count, **texts):
 
 async def send_unknown_fields(address):
     """A client that is newer than the node sends so much that the log gets further segments.
+
     The node logs it as it came.
     """
     host, _, port = address.partition(":")

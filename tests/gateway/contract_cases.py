@@ -328,7 +328,7 @@ NOT_PAID = (status("~t"), NO_TRANSFER)
 CENTURY_S = 100 * 365 * 86_400
 
 # The same faults for a node's own gRPC port, where no fake node can stand behind the door.
-# test_node_calls.py has the lost answer.
+# in_node/test_calls.py has the lost answer.
 NODE_FAULT_CASES = {
     "K11 no leader until the time is over": [
         then("start_one_of_two"),

@@ -1,5 +1,6 @@
-"""One driver for each client that docs/guarantees.md is tested with. They take the same calls,
-and give answers of the same shape.
+"""One driver for each client that docs/guarantees.md is tested with.
+
+They take the same calls, and give answers of the same shape.
 """
 
 import base64

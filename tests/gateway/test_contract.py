@@ -157,8 +157,9 @@ def test_every_decision_is_in_the_table():
 
 
 def in_turns(steps, callers):
-    """Each step with its door and client. An event happens once. Every caller makes a call,
-    or takes all steps of a list.
+    """Each step with its door and client.
+
+    An event happens once. Every caller makes a call, or takes all steps of a list.
     """
     for step in steps:
         for caller in callers[:1] if isinstance(step, Then) else callers:

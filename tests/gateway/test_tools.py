@@ -1,5 +1,6 @@
-"""The commands for grpcurl and `buf curl` in docs/grpc.md, as they stand there. Both tools know the bank only
-by reflection.
+"""The commands for grpcurl and `buf curl` in docs/grpc.md, as they stand there.
+
+Both tools know the bank only by reflection.
 """
 
 import json

@@ -40,8 +40,9 @@ class Answer:
 
 
 class Client:
-    """Connected to a server that echoes. `waiting` has the calls of LATER, which a test answers, and `fields` and
-    `timeouts_s` what came with them.
+    """Connected to a server that echoes.
+
+    `waiting` has the calls of LATER, which a test answers, and `fields` and `timeouts_s` what came with them.
     """
 
     def __init__(self):

@@ -1,5 +1,6 @@
-"""What a client sends costs work in proportion to its size, however many calls are open. Steps are counted,
-so no clock decides.
+"""What a client sends costs work in proportion to its size, however many calls are open.
+
+Steps are counted, so no clock decides.
 """
 
 import sys

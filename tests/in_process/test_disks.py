@@ -31,9 +31,8 @@ async def wait_refilled(cluster, node_id):
 
 
 @pytest.mark.parametrize("in_the_loop", [False, True])
-async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(
-    cluster, faults, client, in_the_loop
-):  # D16
+# D16.
+async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(cluster, faults, client, in_the_loop):
     """A small write may be made in the event loop itself, which then hangs with the disk."""
     for host in cluster.hosts.values():
         await faults.kill(host.name)
@@ -78,9 +77,8 @@ async def test_every_acknowledged_transfer_survives_the_loss_of_all_power_at_any
 
 
 @pytest.mark.parametrize("operation", ["sync", "pwrite"])
-async def test_disk_that_fails_under_load_ends_its_node_and_costs_no_answer(
-    cluster, faults, client, operation
-):  # D14, D2
+# D14, D2.
+async def test_disk_that_fails_under_load_ends_its_node_and_costs_no_answer(cluster, faults, client, operation):
     await open_two(client)
     host = cluster.hosts[await cluster.wait_leader()]
     faults.fail_disk(host.name, operation)

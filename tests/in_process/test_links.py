@@ -68,9 +68,8 @@ async def test_leader_that_is_cut_off_is_replaced_and_its_clients_follow(cluster
 
 
 @pytest.mark.world(nodes=5)
-async def test_leader_in_a_minority_steps_down_and_answers_neither_reads_nor_writes(
-    cluster, faults, client
-):  # N02, N05, R1
+# N02, N05, R1.
+async def test_leader_in_a_minority_steps_down_and_answers_neither_reads_nor_writes(cluster, faults, client):
     await open_two(client)
     old = await cluster.wait_leader()
     minority = [old, cluster.followers()[0]]
@@ -100,9 +99,8 @@ async def test_peer_that_lost_power_is_noticed_and_its_clients_turn_elsewhere(cl
     )
 
 
-async def test_peer_that_does_not_read_costs_a_bounded_outbox_and_delays_no_other_peer(
-    cluster, faults, client
-):  # N07, N11
+# N07, N11.
+async def test_peer_that_does_not_read_costs_a_bounded_outbox_and_delays_no_other_peer(cluster, faults, client):
     """The verdict delivers everything that waited."""
     await open_two(client)
     leader, deaf = await cluster.wait_leader(), cluster.followers()[0]

@@ -1,4 +1,6 @@
-"""Nodes are added, replaced and removed while the cluster serves; a removed node learns it, and one that comes back disturbs no other."""
+"""Nodes are added, replaced and removed while the cluster serves; a removed node learns it, and one that comes back
+disturbs no other.
+"""
 
 from collections import Counter
 
@@ -170,9 +172,8 @@ async def test_change_that_waits_for_a_hung_disk_is_taken_back_and_writes_go_on(
 
 
 @pytest.mark.world(nodes=2)
-async def test_leader_that_ends_while_a_change_is_given_up_transfers_leadership_all_the_same(
-    cluster, client, faults
-):  # P03, R13
+# P03, R13.
+async def test_leader_that_ends_while_a_change_is_given_up_transfers_leadership_all_the_same(cluster, client, faults):
     leader, other = cluster.leaders()[0], cluster.followers()[0]
     host = await cluster.join("n3", leader)
     await client.bank.cluster.add_node("n3", learner=True, timeout_s=CHANGE_S)

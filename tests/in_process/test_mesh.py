@@ -89,7 +89,9 @@ async def test_member_that_is_asked_to_ask_answers_in_time_when_no_node_answered
 
 
 async def move(cluster, moved):
-    """Have a node listen on another port of its host, of which only its own configuration tells; return when it is found."""
+    """Have a node listen on another port of its host, of which only its own configuration tells;
+    return when it is found.
+    """
     host = cluster.hosts[moved]
     await host.shut_down()
     address = f"{moved}:2"
@@ -169,9 +171,8 @@ async def test_node_that_finds_no_seed_waits_for_one_and_may_be_ended(cluster, f
     assert host.failure is None
 
 
-async def test_node_with_the_name_of_another_is_refused_with_a_reason_and_creates_no_data_directory(
-    cluster, faults
-):  # G04, D09
+# G04, D09.
+async def test_node_with_the_name_of_another_is_refused_with_a_reason_and_creates_no_data_directory(cluster, faults):
     await cluster.join("n4", cluster.node_ids[0])
     await wait_held(cluster, "n4", MemberState.ALIVE, within_s=AT_ONCE_S)
     member = cluster.followers()[0]

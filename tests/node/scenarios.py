@@ -6,8 +6,9 @@ from tests.in_process.harness.world import run_world
 
 
 def in_world(**settings):
-    """Make a test of a scenario: an async function that gets the world, and then fixtures and parameters. `settings`:
-    see `Settings`.
+    """Make a test of a scenario: an async function that gets the world, and then fixtures and parameters.
+
+    `settings`: see `Settings`.
     """
 
     def decorate(scenario):

@@ -138,8 +138,9 @@ def header_of(entries, ledger):
 
 
 def take_snapshot(path, history, index, file_rows=0):
-    """Add the snapshot that a node with this history takes after the entry at `index`. `file_rows`: transfers in a
-    history file; 0: there are none.
+    """Add the snapshot that a node with this history takes after the entry at `index`.
+
+    `file_rows`: transfers in a history file; 0: there are none.
     """
     entries = final_entries(history)
     ledger = ledger_after(entries, index)

@@ -1,8 +1,8 @@
 """The planted bugs (`*.diff`), and how a process imports one of them.
 
-A bug is its name, what it breaks, and changes of shipped modules, as in a diff without line numbers. What a change removes, with its context,
-must occur once in the module. An import hook compiles the changed text in place of the module's own. It reads and writes no bytecode files, so no
-other process runs the bug.
+A bug is its name, what it breaks, and changes of shipped modules, as in a diff without line numbers. What a change
+removes, with its context, must occur once in the module. An import hook compiles the changed text in place of the
+module's own. It reads and writes no bytecode files, so no other process runs the bug.
 
 Install a bug before anything of `bankd` is imported. So this package imports it only where it runs seeds.
 """
@@ -19,8 +19,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
-# The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster), of whole programs, or of
-# gossip clusters.
+# The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster),
+# of whole programs, or of gossip clusters.
 LEVELS = {"1": 1, "long": "long", "upgrade": "upgrade", "2": 2, "mesh": "mesh"}
 LEVEL_OF_FILE = {"versions": "upgrade", "whole_programs": 2, "gossip": "mesh"}
 

@@ -54,8 +54,9 @@ def searched(bug, count, seed):
 
 
 def hunt_all(count):
-    """Search for all bugs and renew the table. Returns how many were not found, or are also found in the
-    shipped program.
+    """Search for all bugs and renew the table.
+
+    Returns how many were not found, or are also found in the shipped program.
 
     A bug that is still found at its seed keeps it.
     """

@@ -1,5 +1,6 @@
-"""Run seeds under all judges until one of them finds something. It imports the product,
-so a bug must be installed before.
+"""Run seeds under all judges until one of them finds something.
+
+It imports the product, so a bug must be installed before.
 """
 
 import re

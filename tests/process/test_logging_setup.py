@@ -1,5 +1,6 @@
-"""What others can cause neither forges lines in the log nor fills the disk with them. An operator changes form and
-levels without a restart.
+"""What others can cause neither forges lines in the log nor fills the disk with them.
+
+An operator changes form and levels without a restart.
 """
 
 import json

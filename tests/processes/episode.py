@@ -25,8 +25,9 @@ def check_machine():
 
 
 def run(directory, seed, say):
-    """Break everything once. `say` gets the name of each fault before it begins, and at the end the number of calls
-    that were checked.
+    """Break everything once.
+
+    `say` gets the name of each fault before it begins, and at the end the number of calls that were checked.
 
     Raises:
       AssertionError: the cluster broke a promise, or did not continue.

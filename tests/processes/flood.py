@@ -1,5 +1,6 @@
-"""A client that calls without a pause on many connections, in plain text, with TLS, or over gRPC. It reads the answers,
-and ignores what they ask for.
+"""A client that calls without a pause on many connections, in plain text, with TLS, or over gRPC.
+
+It reads the answers, and ignores what they ask for.
 """
 
 import socket
@@ -75,8 +76,9 @@ class Flooded:
 
 @attrs.define(eq=False)
 class GrpcFlooded:
-    """One connection for gRPC. After its last answer it ends, because a connection never uses the number of a
-    call twice.
+    """One connection for gRPC.
+
+    After its last answer it ends, because a connection never uses the number of a call twice.
     """
 
     stream: socket.socket

@@ -39,7 +39,9 @@ def cluster(tmp_path):
 
 
 def typed(directory, answer, *words):
-    """Run a command on a terminal, and answer what it asks; return its exit code and what is on the screen in the end, but for what comes and goes."""
+    """Run a command on a terminal, and answer what it asks; return its exit code and what is on the screen in the end,
+    but for what comes and goes.
+    """
     screen, line = os.openpty()
     command = [sys.executable, "-m", "bankd", *words]
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}

@@ -97,8 +97,9 @@ def wait_log_begins_behind(cluster, node_id, last_index):
 
 
 class Operator:
-    """Types commands into a shell where the configurations are. The new programs are on the PATH,
-    the old ones in their folder.
+    """Types commands into a shell where the configurations are.
+
+    The new programs are on the PATH, the old ones in their folder.
     """
 
     def __init__(self, cluster, released):
@@ -126,8 +127,9 @@ class Operator:
             return output.read(), code
 
     def follow(self, title, commands=slice(None)):
-        """Type the commands of a section of the page. Each says what is printed there,
-        where `...` stands for further lines.
+        """Type the commands of a section of the page.
+
+        Each says what is printed there, where `...` stands for further lines.
         """
         section = re.search(rf"^## {title}\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE)[1]
         for command, expected in list(session(section))[commands]:

@@ -1,5 +1,6 @@
-"""A snapshot with history files goes as one stream to followers and into backups. Who has some of the files gets only
-the others.
+"""A snapshot with history files goes as one stream to followers and into backups.
+
+Who has some of the files gets only the others.
 """
 
 from contextlib import suppress

@@ -92,8 +92,9 @@ class Node:
 
 
 def start(disk, options):
-    """Start a node, and have it read everything that it has. The log continues from the newest snapshot as in
-    a program.
+    """Start a node, and have it read everything that it has.
+
+    The log continues from the newest snapshot as in a program.
     """
     data_dir = open_data_dir(DATA_DIR, disk, options=options)
     store = SnapshotStore.open(disk, data_dir.snapshot_dir, IDENTITY.cluster_id)

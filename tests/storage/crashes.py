@@ -36,6 +36,7 @@ def every_interruption(
     begin: Callable[[int], SimDisk], act: Callable[[SimDisk], object]
 ) -> Iterator[Callable[[int], SimDisk]]:
     """Give for each operation of `act` how to make a disk, from a seed, whose process stopped there.
+
     The last one was not interrupted.
     """
     operation, reached = 0, True
@@ -61,6 +62,7 @@ def every_failure(
     begin: Callable[[int], SimDisk], act: Callable[[SimDisk], object], error: DiskFailed
 ) -> Iterator[SimDisk]:
     """Give for each operation of `act` a disk on which it failed, and the process ended.
+
     On the last one nothing failed.
     """
     operation, failed = 0, True

@@ -90,7 +90,10 @@ def test_command_of_a_kind_unknown_here_is_unreadable():
     [(Method.TRANSFER, TRANSFER, b"\x2a\x04"), (Method.SUBMIT_TRANSFERS, SUBMIT, b"\x2a\x00\x2a\x04")],
 )
 def test_programs_of_version_1_and_this_one_read_the_same_in_an_entry_of_version_1(method, request_, memo_field):
-    """Those programs ignore the field of the memo, also if it is no UTF-8. Clients of theirs may have put anything there."""
+    """Those programs ignore the field of the memo, also if it is no UTF-8.
+
+    Clients of theirs may have put anything there.
+    """
     without = decode_batch(encode_batch_head(NOW, 1) + wrap_command(method, request_)).commands
     for memo in (b"rent", b"\xff\xff\xff\xff"):
         wrapped = wrap_command(method, request_ + memo_field + memo)

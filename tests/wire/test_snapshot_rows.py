@@ -1,4 +1,6 @@
-"""The blocks of a frozen state as bytes: equal states are equal bytes, and no bytes end in anything but blocks or StateInvalid."""
+"""The blocks of a frozen state as bytes: equal states are equal bytes, and no bytes end in anything but blocks
+or StateInvalid.
+"""
 
 import re
 from array import array

@@ -29,8 +29,9 @@ class Awareness:
 
 
 class AwakeClock:
-    """The driver's clock without the time in which this node stood still. It advances even if the driver is
-    always late.
+    """The driver's clock without the time in which this node stood still.
+
+    It advances even if the driver is always late.
     """
 
     __slots__ = ("_grace_given_ns", "_grace_ns", "_late_ns_max", "lost_ns")

@@ -116,8 +116,9 @@ class Mesh:
         return self._due_ns + self._clock.lost_ns
 
     def update(self, **changes: Any) -> None:
-        """Change what this node says about itself. `changes`: fields of `Claim`, such as its role,
-        address and applied index.
+        """Change what this node says about itself.
+
+        `changes`: fields of `Claim`, such as its role, address and applied index.
         """
         before = self._state.local.claim
         claim = attrs.evolve(before, **changes)

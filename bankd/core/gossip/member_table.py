@@ -1,5 +1,6 @@
-"""The member table. Each change of another member goes through it, and updates the live count, suspicions,
-events and broadcasts.
+"""The member table.
+
+Each change of another member goes through it, and updates the live count, suspicions, events and broadcasts.
 
 `merge` decides what changes, and why. The table keeps dead members for a time, so that old messages do not revive them.
 """
@@ -123,8 +124,9 @@ class MemberTable:
 
 
 def _needs_broadcast(after: Claim, before: Claim) -> bool:
-    """Whether others need this change immediately. The applied index and digest travel with the member's
-    own messages.
+    """Whether others need this change immediately.
+
+    The applied index and digest travel with the member's own messages.
     """
     return (
         after.address != before.address

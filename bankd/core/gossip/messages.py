@@ -112,8 +112,9 @@ class Nack:
 
 @attrs.frozen
 class PushPull:
-    """Members that the sender knows: all of them, or those that the receiver lacks. Without members it only requests
-    a table.
+    """Members that the sender knows: all of them, or those that the receiver lacks.
+
+    Without members it only requests a table.
     """
 
     members: tuple[Claim, ...]

@@ -21,8 +21,9 @@ class RandomSource(Protocol):
 
 @attrs.frozen(kw_only=True)
 class MeshOptions:
-    """Raises ValueError if the values contradict each other. Texts of simulator plans contain the names of
-    these fields.
+    """Raises ValueError if the values contradict each other.
+
+    Texts of simulator plans contain the names of these fields.
     """
 
     period_ns: int = 500 * MS

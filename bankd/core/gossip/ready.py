@@ -48,6 +48,7 @@ class AddressChanged:
 @attrs.frozen
 class Refuted:
     """Others called this node suspect, dead or left, or remember it from before its restart.
+
     It raised its incarnation.
     """
 
@@ -57,8 +58,9 @@ class Refuted:
 
 @attrs.frozen
 class NameTaken:
-    """Two nodes use one name. `directory_id` keeps it. The other node, at `address`, cannot join until the first one
-    is dead.
+    """Two nodes use one name.
+
+    `directory_id` keeps it. The other node, at `address`, cannot join until the first one is dead.
 
     Equal directory ids: two processes run with copies of one data directory, and the members see sometimes one,
     sometimes the other.

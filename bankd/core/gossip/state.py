@@ -74,8 +74,9 @@ class State:
         self.events.append(GossipMessageIgnored(self.sender, reason))
 
     def ping(self, claim: Claim) -> None:
-        """Ping a member outside the order of probes. The ping carries what this node holds against it,
-        so its ack refutes that.
+        """Ping a member outside the order of probes.
+
+        The ping carries what this node holds against it, so its ack refutes that.
         """
         self.send(claim, Ping(self.next_sequence(), claim.node_id))
 

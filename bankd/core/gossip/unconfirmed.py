@@ -23,8 +23,9 @@ TRIES_MAX: Final = 3  # because messages may be lost
 
 
 class UnconfirmedMembers:
-    """Pings each node in three periods, or once while no node answers. Then it forgets the node until a member mentions
-    it again.
+    """Pings each node in three periods, or once while no node answers.
+
+    Then it forgets the node until a member mentions it again.
     """
 
     __slots__ = ("_has_answer", "_pinged", "_pings_left", "_pings_per_period", "_queue", "_state")

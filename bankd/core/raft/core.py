@@ -188,8 +188,9 @@ class Raft(RaftStatus):
         return self._replication.propose(bodies)
 
     def change_members(self, wanted: Configuration, addresses: Addresses) -> LogIndex:
-        """Start to change the members to those of `wanted`, which is not joint. Return the index of the first entry of
-        the change. The cluster version stays.
+        """Start to change the members to those of `wanted`, which is not joint.
+
+        Return the index of the first entry of the change. The cluster version stays.
 
         `addresses`: the addresses of new members. The change is complete when `configuration` is `wanted` and
         committed. A change of voters takes a second entry, which this leader or a later one appends by itself. Until
@@ -204,8 +205,9 @@ class Raft(RaftStatus):
         return self._membership.start_change(wanted, addresses)
 
     def raise_version(self, version: int) -> LogIndex:
-        """Raise the cluster version (see `core.versions`). Return the index of the entry,
-        which takes effect with its commit.
+        """Raise the cluster version (see `core.versions`).
+
+        Return the index of the entry, which takes effect with its commit.
 
         The caller has checked that every member reads this version.
 
@@ -263,8 +265,9 @@ class Raft(RaftStatus):
         return True
 
     def set_takes_commands(self, takes_commands: bool, *, catches_up: bool = True) -> None:
-        """Say whether this node has room for entries with commands. Without it, a follower ignores them, except those
-        that a new leader needs if it `catches_up` (see `follower`).
+        """Say whether this node has room for entries with commands.
+
+        Without it, a follower ignores them, except those that a new leader needs if it `catches_up` (see `follower`).
         """
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
 

@@ -45,8 +45,10 @@ class HardState:
 
 @frozen
 class Configuration:
-    """The voters and learners. If `voters_outgoing` is not empty, the configuration is joint: decisions need a
-    majority of `voters` and one of `voters_outgoing` (paper section 6).
+    """The voters and learners.
+
+    If `voters_outgoing` is not empty, the configuration is joint: decisions need a majority of `voters` and one of
+    `voters_outgoing` (paper section 6).
 
     `directory_ids`: the id of the data directory of each member, except for some of the first ones, and of former
     members. A removed node cannot return with its old data directory. With a new one it can be added again under its
@@ -115,6 +117,7 @@ class AppendRequest:
 @frozen
 class AppendResponse:
     """Accepted: the sender's log is durable and equal to the leader's up to `match_index`.
+
     Rejected: `match_index` is the rejected prev_index. The logs cannot match after (`hint_index`, `hint_term`).
     """
 

@@ -39,8 +39,9 @@ class Role(IntEnum):
 
 @frozen
 class Persist:
-    """One write to the log: first the hard state, then the entries. In the other order a crash between them could
-    restart the node in the old term with entries of the new one.
+    """One write to the log: first the hard state, then the entries.
+
+    In the other order a crash between them could restart the node in the old term with entries of the new one.
 
     If an entry's index is not after the end of the log, it replaces everything from that index on. `base`: the whole
     log written before is void, and the log continues after this installed snapshot.
@@ -114,8 +115,9 @@ class LogTruncated:
 
 @frozen
 class LeadershipTransferAborted:
-    """The leadership transfer to `target` ended without a new leader. This node continues to lead, and accepts
-    proposals again.
+    """The leadership transfer to `target` ended without a new leader.
+
+    This node continues to lead, and accepts proposals again.
     """
 
     target: NodeId

@@ -89,8 +89,9 @@ class Replication:
 
     @property
     def can_serve(self) -> bool:
-        """Whether this node leads and has committed its no-op. Its commit index then includes everything that earlier
-        leaders committed.
+        """Whether this node leads and has committed its no-op.
+
+        Its commit index then includes everything that earlier leaders committed.
         """
         return self._state.leads and self._state.log.commit_index >= self._noop_index
 
@@ -297,6 +298,7 @@ class Replication:
 
     def maybe_commit(self) -> bool:
         """Commit what is durable on a quorum, if the last of these entries is of this term (5.4.2).
+
         Return whether there was any.
         """
         state = self._state

@@ -121,8 +121,9 @@ class RaftStatus:
         return self._replication.can_serve
 
     def is_spare(self, peer: NodeId) -> bool:
-        """Whether this node leads, and its last commit did not wait for this member. Most likely the next one will
-        not either.
+        """Whether this node leads, and its last commit did not wait for this member.
+
+        Most likely the next one will not either.
         """
         return self._replication.is_spare(peer)
 

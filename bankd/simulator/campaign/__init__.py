@@ -1,3 +1,4 @@
-"""`bankd sim`: run simulated clusters from the command line. It has the processes, files and signals that the
-simulator lacks.
+"""`bankd sim`: run simulated clusters from the command line.
+
+It has the processes, files and signals that the simulator lacks.
 """

@@ -1,5 +1,6 @@
-"""Call a function with many items, in a few processes. An item whose process dies, or that takes too long, is `Lost`;
-the others continue.
+"""Call a function with many items, in a few processes.
+
+An item whose process dies, or that takes too long, is `Lost`; the others continue.
 
 Processes are spawned, so a worker inherits nothing from its parent, and a run is the same in each. Ctrl-C, SIGTERM and
 SIGHUP are for the parent, which decides what to do. A call may use a limited processor time, so the time in which the
@@ -40,8 +41,9 @@ class Lost:
 def results(
     call: Callable[[T], R], items: Iterator[T], *, jobs: int, cpu_s_max: float = CPU_S_MAX
 ) -> Generator[tuple[T, R | Lost], None, None]:
-    """Each item with its result, as they come. It takes the next item when a process is free.
-    Closing it ends all processes.
+    """Each item with its result, as they come.
+
+    It takes the next item when a process is free. Closing it ends all processes.
 
     `call` is a function of a module, so that other processes can find it.
     """

@@ -1,7 +1,7 @@
 """The calls that the search puts in order, in parts that have nothing to do with each other.
 
-Calls belong to one part if they share an account or an id. `@opening` pays every opening. It connects them only where that can
-be seen: if its balance is read, or if the openings could bring it to its limit.
+Calls belong to one part if they share an account or an id. `@opening` pays every opening. It connects them only where
+that can be seen: if its balance is read, or if the openings could bring it to its limit.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -200,7 +200,10 @@ def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
 
 
 def agrees(operation: Operation, result: Result, answer: Answer) -> bool:
-    """Whether the bank's answer is the recorded one. Log indexes do not count, nor what the recorded answer leaves out."""
+    """Whether the bank's answer is the recorded one.
+
+    Log indexes do not count, nor what the recorded answer leaves out.
+    """
     match result:
         case Moved():
             assert isinstance(operation, Move)

@@ -1,4 +1,5 @@
 """The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/guarantees.md).
+
 And what checkers report.
 
 A decision is a row with its answer: a transfer, an opening (a payment from `@opening` to an account that does not exist

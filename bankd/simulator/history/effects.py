@@ -81,8 +81,9 @@ class Effect:
 
 
 class Contradiction(Exception):
-    """Answers that no order explains. `promise`: the number of the contract that they break.
-    Caught by both checkers.
+    """Answers that no order explains.
+
+    `promise`: the number of the contract that they break. Caught by both checkers.
     """
 
     def __init__(self, promise: str, text: str, *calls: Call) -> None:

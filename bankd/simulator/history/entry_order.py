@@ -28,6 +28,7 @@ Balances = dict[AccountId, int | None]
 
 def fits_in_some_order(group: Sequence[Decision], index: int, hypotheses: Hypotheses) -> bool | None:
     """Say whether these decisions, sharing accounts, fit in some order; None: too many to try.
+
     Their money is not moved.
 
     Only the hypotheses in which they do are kept, extended where they must be.

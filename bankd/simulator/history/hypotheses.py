@@ -119,8 +119,9 @@ class Hypotheses:
     def extensions(
         self, hypothesis: Hypothesis, decisions: Sequence[Decision], index: int, view: BalanceOf
     ) -> list[Hypothesis] | None:
-        """The hypothesis itself where all of these fit its balances, else its smallest extensions. None:
-        too many to try.
+        """The hypothesis itself where all of these fit its balances, else its smallest extensions.
+
+        None: too many to try.
 
         `view` is the hypothesis's, or what the caller made of it.
         """

@@ -91,8 +91,9 @@ class Reading:
         return any(self.moved - level - moved in sums for moved, _ in first)
 
     def _sums(self) -> list[list[Sum]]:
-        """Of all subsets of each half. Of too many writes, the outermost are taken to be in the order of
-        their returns.
+        """Of all subsets of each half.
+
+        Of too many writes, the outermost are taken to be in the order of their returns.
         """
         if not self._halves:
             read = _returned(self.effect)

@@ -38,8 +38,9 @@ Used = tuple["Used", Reading, tuple[int, ...]] | None
 
 @attrs.define(eq=False)
 class AccountReads:
-    """The reads of one account. `remaining`: by the level at a read, the least cost of it and those that follow;
-    of others, and the best.
+    """The reads of one account.
+
+    `remaining`: by the level at a read, the least cost of it and those that follow; of others, and the best.
     """
 
     places: list[int]  # in the order of all effects
@@ -66,8 +67,9 @@ class AccountReads:
         return line
 
     def cost(self, place: int, level: int, changed: bool) -> float:
-        """Of all reads from here on. `changed`: writes took effect since the last read,
-        maybe not all of them are known yet.
+        """Of all reads from here on.
+
+        `changed`: writes took effect since the last read, maybe not all of them are known yet.
         """
         at = bisect_left(self.places, place)
         if at == len(self.places):

@@ -30,8 +30,9 @@ class Readable(Protocol):
 
 
 class DiskFile(Protocol):
-    """An open file. Offsets and sizes are in bytes. Every method may raise DiskFailed,
-    or DiskFull if space runs out.
+    """An open file.
+
+    Offsets and sizes are in bytes. Every method may raise DiskFailed, or DiskFull if space runs out.
     """
 
     def pread(self, size: int, offset: int) -> bytes:
@@ -80,8 +81,9 @@ class Disk(Protocol):
         """Open an existing file for reading and writing."""
 
     def create(self, path: Path) -> DiskFile:
-        """Open a file for reading and writing. A missing file is created (mode 0600);
-        an existing one keeps its content.
+        """Open a file for reading and writing.
+
+        A missing file is created (mode 0600); an existing one keeps its content.
         """
 
     def listdir(self, path: Path) -> list[str]:

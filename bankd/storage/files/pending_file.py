@@ -36,8 +36,9 @@ def require_room(disk: Disk, path: Path, size_bytes: int, reserve_bytes: int) ->
 
 
 class PendingFile:
-    """One file under a temporary name. Every method may raise DiskFailed or DiskFull; after that,
-    call only `abandon`.
+    """One file under a temporary name.
+
+    Every method may raise DiskFailed or DiskFull; after that, call only `abandon`.
     """
 
     def __init__(self, disk: Disk, path: Path, reserve_bytes: int = 0) -> None:

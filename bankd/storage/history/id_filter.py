@@ -1,9 +1,8 @@
-"""Bloom filters that tell which hashes a segment of the id index may have. // A filter never misses a hash that was
-added, but has a few false positives.
+"""Bloom filters that tell which hashes a segment of the id index may have.
 
-It is an array of blocks of eight 64-bit words. A hash chooses one block by its upper half, and sets one bit in each
-word there. So a look-up reads one line of the processor's cache, and each range of hashes can build its part of the
-filter independently.
+A filter never misses a hash that was added, but has a few false positives. It is an array of blocks of eight 64-bit
+words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads one line of
+the processor's cache, and each range of hashes can build its part of the filter independently.
 
 | bits for each hash | 8 | 13 | 16 | 20 | 24 |
 |---|---|---|---|---|---|
@@ -58,6 +57,7 @@ class Filter:
 
 def named_by(filters: Sequence[Filter | None], hashes: Hashes) -> list[Sequence[int]]:
     """Return for each filter the positions of the hashes that it may contain, in order.
+
     A missing filter matches all.
     """
     probe = _FewHashes(hashes) if len(hashes) < _PROBED_MIN else _ManyHashes(hashes)

@@ -83,8 +83,9 @@ class BytesFile:
 
 @attrs.frozen
 class Contents:
-    """The files and rows that a segment covers. `greatest` is the greatest of its ids that have the form of
-    a UUIDv7.
+    """The files and rows that a segment covers.
+
+    `greatest` is the greatest of its ids that have the form of a UUIDv7.
     """
 
     files: tuple[HistoryFile, ...]

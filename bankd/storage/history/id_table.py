@@ -121,8 +121,9 @@ class TableBuilder:
     _amounts: list[int] = attrs.field(init=False, factory=list)
 
     def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
-        """Add the ids of the next rows; 512 take about 0.5 ms. If the rows may include reversals,
-        pass them as `rows`.
+        """Add the ids of the next rows; 512 take about 0.5 ms.
+
+        If the rows may include reversals, pass them as `rows`.
         """
         self._hashes.append(short_hashes(self._hash(ids)).tobytes())
         if rows is not None and rows.reverses:

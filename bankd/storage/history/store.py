@@ -67,8 +67,9 @@ class HistoryStore:
         return self._sizes.get(file_name(file)) == file.size_bytes
 
     def create(self, name: str) -> PendingFile:
-        """Begin a file under a temporary name. Finish a history file with `add`,
-        and any other file with its `publish`.
+        """Begin a file under a temporary name.
+
+        Finish a history file with `add`, and any other file with its `publish`.
         """
         if self.directory.name not in self._disk.listdir(self.directory.parent):
             self._disk.mkdir(self.directory)
@@ -128,6 +129,7 @@ class HistoryStore:
 
     def check(self, file: HistoryFile) -> Iterator[None]:
         """Read a whole file in steps, and compare its hash with its name.
+
         Raises SnapshotDamaged or HistoryUnreadable.
         """
         name = file_name(file)

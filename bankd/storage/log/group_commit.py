@@ -130,8 +130,9 @@ class GroupCommit:
             self._rolled.put(False)
 
     def _next_group(self) -> list[Persist]:
-        """Wait for a write, and return it together with those queued behind it. An empty list means that the log
-        is closing.
+        """Wait for a write, and return it together with those queued behind it.
+
+        An empty list means that the log is closing.
         """
         queue = self._queue
         group: list[Persist] = []

@@ -53,8 +53,9 @@ class Seal:
 
 @frozen
 class Base:
-    """Restarts the log after this entry, which a durable snapshot covers. It is encoded like an entry without
-    a body.
+    """Restarts the log after this entry, which a durable snapshot covers.
+
+    It is encoded like an entry without a body.
     """
 
     index: LogIndex
@@ -127,6 +128,7 @@ class BatchDamaged(Exception):
 
 def padded_size(data_bytes: int) -> int:
     """Return the size on disk, in bytes, of a batch with `data_bytes` of header and records.
+
     It is a multiple of a sector.
     """
     return -(-data_bytes // _CONTENT_BYTES) * SECTOR_BYTES

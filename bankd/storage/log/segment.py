@@ -194,8 +194,9 @@ class PreallocatedSegment:
         self.size_bytes = 0  # the file's size; a file left by an earlier run counts only once it is filled again
 
     def fill(self, step_bytes: Callable[[], int], least_free_bytes: int = 0) -> Iterator[None]:
-        """Fill the file with zeros, yielding after each `step_bytes()`. If the iteration is abandoned,
-        the file is not ready.
+        """Fill the file with zeros, yielding after each `step_bytes()`.
+
+        If the iteration is abandoned, the file is not ready.
 
         This does nothing if the file is ready. If less than `least_free_bytes` are free, it empties the file instead.
         It may raise DiskFailed or DiskFull.

@@ -299,6 +299,7 @@ class Wal:
     @property
     def size_bytes(self) -> int:
         """The total size of the log's files, including the spare and the copy of term and vote.
+
         Any thread may read it.
         """
         segments = tuple(self._sizes.values())  # copied in one step, because another thread may be pruning
@@ -378,8 +379,9 @@ def _preallocate_short(disk: Disk, directory: Path, options: WalOptions) -> Prea
 
 
 def _repair(disk: Disk, read: LogRead) -> None:
-    """Durably bring the disk to the state that was read. After a crash during the repair,
-    the log reads the same again.
+    """Durably bring the disk to the state that was read.
+
+    After a crash during the repair, the log reads the same again.
     """
     if read.recovered.torn is not None:
         _cut_off(disk, read.end.path, read.recovered.torn.offset)

@@ -98,8 +98,9 @@ class SnapshotStore:
         reserve_bytes: int = 0,
         version_max: int = CLUSTER_VERSION_NEWEST,
     ) -> "SnapshotStore":
-        """Open the directory, creating it if necessary. Remove unfinished snapshots left by a crash,
-        and list the others.
+        """Open the directory, creating it if necessary.
+
+        Remove unfinished snapshots left by a crash, and list the others.
 
         Snapshots leave `reserve_bytes` of the disk free for the log. `version_max` is the newest cluster version that
         this program reads (see `core.versions`).
@@ -138,8 +139,9 @@ class SnapshotStore:
 
     @property
     def covered_index(self) -> LogIndex:
-        """The index up to which two snapshots cover the log. The log after it is enough even if one of them
-        is damaged.
+        """The index up to which two snapshots cover the log.
+
+        The log after it is enough even if one of them is damaged.
         """
         return self._snapshots[SNAPSHOTS_KEPT - 1].ref.index if len(self._snapshots) >= SNAPSHOTS_KEPT else LogIndex(0)
 
@@ -179,8 +181,9 @@ class SnapshotStore:
         return self._receiving
 
     def open_snapshot(self, snapshot: SnapshotRef) -> SnapshotReader:
-        """Open one of `snapshots`, to read or to send it. Its data must still be verified,
-        by `chunks` or by the receiver.
+        """Open one of `snapshots`, to read or to send it.
+
+        Its data must still be verified, by `chunks` or by the receiver.
 
         Raises:
           SnapshotGone: it was deleted, or found damaged.

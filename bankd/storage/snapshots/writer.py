@@ -62,6 +62,7 @@ class SnapshotWriter:
 
     def seal(self) -> SnapshotRef:
         """Make the snapshot durable under its name, and delete older ones that are not kept.
+
         Call nothing afterwards.
         """
         footer = self._tally.footer()
@@ -172,6 +173,7 @@ class IncomingSnapshot:
 
     def seal(self) -> SnapshotRef:
         """Make the snapshot durable under its name, and delete older ones that are not kept.
+
         Call nothing afterwards.
         """
         assert self._verified, "sealed before it was verified"
@@ -179,8 +181,9 @@ class IncomingSnapshot:
         return self.snapshot
 
     def abandon(self) -> None:
-        """Remove what was received, except complete history files. Does nothing once the snapshot is sealed
-        or abandoned.
+        """Remove what was received, except complete history files.
+
+        Does nothing once the snapshot is sealed or abandoned.
         """
         self._history.abandon()
         self._pending.abandon()

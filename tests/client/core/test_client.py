@@ -472,6 +472,7 @@ def late(table):
 @pytest.mark.parametrize("first", range(3))
 def test_busy_nodes_get_one_connection_each_and_the_first_that_greets_is_used(first):
     """With thousands of clients at the same moment a node needs seconds to greet all.
+
     Each new connection would delay it further.
     """
     table = Table.of("n1:1", "n2:2", "n3:3")

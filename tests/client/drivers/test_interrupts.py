@@ -1,5 +1,6 @@
-"""Ctrl-C may come at any moment of a call of the blocking client. It ends that call, and the client goes on working,
-in other threads, too.
+"""Ctrl-C may come at any moment of a call of the blocking client.
+
+It ends that call, and the client goes on working, in other threads, too.
 """
 
 import sys

@@ -1,5 +1,6 @@
-"""One member, n1. The test plays the other members: it sends their messages, and time passes only when the test
-says so.
+"""One member, n1.
+
+The test plays the other members: it sends their messages, and time passes only when the test says so.
 """
 
 import attrs

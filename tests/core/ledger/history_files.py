@@ -26,7 +26,10 @@ OK = TransferStatus.COMMITTED_OK
 
 @attrs.define(eq=False)
 class Files:
-    """All rows that were ever filed. New ids are often in doubt, and a look-up often brings the `extra_rows` besides those that it must."""
+    """All rows that were ever filed.
+
+    New ids are often in doubt, and a look-up often brings the `extra_rows` besides those that it must.
+    """
 
     file_rows: int = 8
     extra_rows: tuple[int, ...] = (0, 5)

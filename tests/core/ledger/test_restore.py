@@ -1,4 +1,6 @@
-"""A restored ledger continues exactly as the original would, and no ledger comes out of wrong blocks: S3, M1 to M3, C04."""
+"""A restored ledger continues exactly as the original would, and no ledger comes out of wrong blocks:
+S3, M1 to M3, C04.
+"""
 
 from array import array
 
@@ -37,7 +39,10 @@ def assert_same_state(one, other):
 @settings(deadline=None, max_examples=150)
 @given(entries, entries)
 def test_a_restored_ledger_answers_all_that_follows_like_the_original(earlier, later):
-    """The original continues while its frozen state is read. Then both get the same entries, and everything once more."""
+    """The original continues while its frozen state is read.
+
+    Then both get the same entries, and everything once more.
+    """
     original = Bank()
     for entry in [OPENED, *earlier]:
         original.apply(*entry)

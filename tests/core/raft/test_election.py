@@ -1,4 +1,5 @@
 """Terms, votes, pre-votes and check quorum: paper 5.2 and 5.4.1, thesis 6.2 and 9.6.
+
 Complete examples are in golden/raft.
 """
 

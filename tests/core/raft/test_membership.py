@@ -128,6 +128,7 @@ def test_removal_reported_by_a_node_that_lags_behind_is_ignored():
 
 def test_configuration_of_an_old_leader_keeps_the_version():
     """n3 went back to its old program before it knew that the raise was committed, and led once more.
+
     It writes no version.
     """
     raft = node()

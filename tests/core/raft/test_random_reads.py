@@ -66,8 +66,9 @@ class Run:
             self.cluster.network.append(self.rng.choice(self.cluster.network))
 
     def cut(self, name):
-        """Mostly a minority is cut off, and with it often the leader. Its clocks are slow,
-        so it is long before that one steps down.
+        """Mostly a minority is cut off, and with it often the leader.
+
+        Its clocks are slow, so it is long before that one steps down.
         """
         self.cluster.heal()
         self.slow = set()

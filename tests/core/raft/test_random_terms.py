@@ -29,8 +29,9 @@ each_seed = pytest.mark.parametrize("seed", [0, 1, *long(range(2, 40))], ids=lam
 
 
 def elect(cluster, group):
-    """Restart all nodes, and let a group vote on its first member. Return whether that one leads:
-    its log may be too short.
+    """Restart all nodes, and let a group vote on its first member.
+
+    Return whether that one leads: its log may be too short.
     """
     for name in cluster.disks:
         cluster.crash(name)

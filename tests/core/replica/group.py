@@ -61,9 +61,11 @@ class Group:
         version_of_all=1,
         clocks=None,
     ):
-        """`waiting`: nodes that are not members, and know of no configuration. `reads`: the newest cluster version that
-        the program of each node reads; 1 where none is given. `clocks`: how far the wall clock of each node is ahead.
-        Without it, the nodes do not compare their clocks, and no such messages are in a test's way.
+        """`waiting`: nodes that are not members, and know of no configuration.
+
+        `reads`: the newest cluster version that the program of each node reads; 1 where none is given. `clocks`: how
+        far the wall clock of each node is ahead. Without it, the nodes do not compare their clocks, and no such
+        messages are in a test's way.
         """
         names = (*names, *waiting)
         self._waiting = frozenset(waiting)
@@ -168,8 +170,9 @@ class Group:
         self.exchange()
 
     def exchange(self):
-        """Deliver and complete until nothing moves. Followers may still have to apply what they know to
-        be committed.
+        """Deliver and complete until nothing moves.
+
+        Followers may still have to apply what they know to be committed.
         """
         for _ in range(ROUNDS_MAX):
             if not self.deliver_all() and not self.complete_writes():

@@ -203,8 +203,9 @@ def test_waiting_writes_are_decoded_again_after_a_raise():
 
 
 def test_leader_that_went_back_to_its_old_program_commits_a_raise_and_all_apply_the_same():
-    """n3 went back between the check and the commit. It ignores the version, and writes entries of version 1 after
-    the raise.
+    """n3 went back between the check and the commit.
+
+    It ignores the version, and writes entries of version 1 after the raise.
     """
     group = led()
     upgrade(group)

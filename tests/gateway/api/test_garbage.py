@@ -1,5 +1,6 @@
-"""What a call or a connection held is free when it ends (B1). A node seldom looks for cycles: until then, thousands of
-batches would stay in memory.
+"""What a call or a connection held is free when it ends (B1).
+
+A node seldom looks for cycles: until then, thousands of batches would stay in memory.
 """
 
 import gc

@@ -1,5 +1,6 @@
-"""What grpcurl, Postman and `buf curl` learn from the gateway. They try version v1 first,
-and older ones know only v1alpha.
+"""What grpcurl, Postman and `buf curl` learn from the gateway.
+
+They try version v1 first, and older ones know only v1alpha.
 """
 
 import grpc

@@ -1,5 +1,6 @@
-"""A real node that serves gRPC, on an event loop in a thread. It starts much sooner than a process, and a test can
-change its disk and its clock.
+"""A real node that serves gRPC, on an event loop in a thread.
+
+It starts much sooner than a process, and a test can change its disk and its clock.
 """
 
 import time
@@ -51,8 +52,9 @@ class HoldingCommitter:
 
 
 class NodeThread:
-    """`members` has the address of each voter. Each start takes a new `grpc_address`: gRPC libraries pause before they
-    connect to the same one again.
+    """`members` has the address of each voter.
+
+    Each start takes a new `grpc_address`: gRPC libraries pause before they connect to the same one again.
     """
 
     def __init__(self, folder, node_id, members):

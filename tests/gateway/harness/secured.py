@@ -22,8 +22,9 @@ CALLERS = "".join(f'[{role.value}]\nrole = "{role.value}"\ntoken = "{hash_token(
 
 @attrs.frozen
 class Secured:
-    """`tls_address` and `http_address` are on localhost, which is in the gateway's certificate. At `node_tls_address`
-    the node serves gRPC itself.
+    """`tls_address` and `http_address` are on localhost, which is in the gateway's certificate.
+
+    At `node_tls_address` the node serves gRPC itself.
     """
 
     address: str

@@ -1,4 +1,6 @@
-"""Calls of gRPC clients that a node makes itself: while it follows, while there is no leader, and when answers are lost."""
+"""Calls of gRPC clients that a node makes itself: while it follows, while there is no leader, and when answers
+are lost.
+"""
 
 from functools import partial
 

@@ -101,8 +101,10 @@ class LoopCommitter:
         self._then(self._sync, self._sync_s)
 
     def _sync(self):
-        """The end of a sync: until here, the write may be lost. The disk says afterwards how long one took, so that
-        is what the next one takes."""
+        """The end of a sync: until here, the write may be lost.
+
+        The disk says afterwards how long one took, so that is what the next one takes.
+        """
         if self._hangs:
             self._stuck = True
             return

@@ -1,5 +1,6 @@
-"""What can go wrong in a world, one method each. What is begun here is ended by `end_all`,
-whatever else happened meanwhile.
+"""What can go wrong in a world, one method each.
+
+What is begun here is ended by `end_all`, whatever else happened meanwhile.
 
 Groups are of hosts: nodes, and clients by the names of their processes. Where a second group is left out, it is
 all other nodes: clients reach all nodes unless they are named.

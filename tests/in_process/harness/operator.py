@@ -86,8 +86,9 @@ class Operator:
         await self._try(lambda admin: admin.replace_node(old, new, timeout_s=TRY_S))
 
     async def _wipe(self, now):
-        """A disk is lost. Who the node was, the others must know: until the first change is done,
-        they may have forgotten it.
+        """A disk is lost.
+
+        Who the node was, the others must know: until the first change is done, they may have forgotten it.
         """
         name = self._leaving(now)
         if name not in dict(now.directory_ids):

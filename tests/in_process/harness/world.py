@@ -52,8 +52,10 @@ AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
 
 @attrs.frozen
 class Settings:
-    """What a world is like. `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`:
-    the newest cluster version that the nodes' programs read.
+    """What a world is like.
+
+    `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`: the newest cluster
+    version that the nodes' programs read.
     """
 
     seed: int = 0
@@ -93,8 +95,9 @@ class World:
     # Nodes
 
     async def start(self, *node_ids):
-        """Start these nodes, or all of them; return when they serve or have ended. Those that join are not waited for:
-        they may have to wait for the others.
+        """Start these nodes, or all of them; return when they serve or have ended.
+
+        Those that join are not waited for: they may have to wait for the others.
         """
         for node_id in node_ids or self.node_ids:
             host = self.hosts[NodeId(node_id)]
@@ -200,6 +203,7 @@ class World:
 
     def make_client(self, *endpoints, retry=PATIENT, max_in_flight=IN_FLIGHT_MAX):
         """A client of the product that knows these nodes, or all; its calls make history.
+
         To be opened by the caller.
         """
         hosts = {**self.hosts, **self.joiners}

@@ -1,4 +1,6 @@
-"""What nodes let clients do: every role on every call, through the leader and through a follower (tests/FAULTS.md, X02)."""
+"""What nodes let clients do: every role on every call, through the leader and through a follower
+(tests/FAULTS.md, X02).
+"""
 
 from contextlib import suppress
 

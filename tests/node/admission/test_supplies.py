@@ -1,4 +1,6 @@
-"""A node that runs out of disk space or memory warns, then takes no writes, and keeps what the cluster needs to go on."""
+"""A node that runs out of disk space or memory warns, then takes no writes, and keeps what the cluster needs to
+go on.
+"""
 
 import pytest
 import trio

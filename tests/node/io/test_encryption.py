@@ -160,9 +160,8 @@ def test_node_and_operator_learn_why_its_certificate_is_refused(certificates, tm
         await world.start(N1)
         (tmp_path / "other").mkdir()
         unknown = Certificates(tmp_path / "other").credentials(node("n2", CLUSTER))
-        unknown.dialing.load_verify_locations(
-            certificates.ca
-        )  # it knows the cluster's CA; the cluster does not know its own
+        # It knows the cluster's CA; the cluster does not know its own.
+        unknown.dialing.load_verify_locations(certificates.ca)
         caller = await dial_tls(world, unknown, N1)
         with pytest.raises(TlsFailed, match="it rejected our certificate: it does not know the CA that signed it"):
             await greet(caller, CLIENT)
@@ -194,7 +193,10 @@ def test_plain_node_says_that_it_has_no_tls(certificates):
 
 
 def test_cluster_changes_over_node_by_node_without_a_failed_call(certificates):
-    """First all nodes take both, then the clients change, then the nodes among themselves. At the end plain text is refused."""
+    """First all nodes take both, then the clients change, then the nodes among themselves.
+
+    At the end plain text is refused.
+    """
 
     async def scenario(world):
         await world.start()
@@ -253,7 +255,10 @@ def test_connections_get_new_keys_without_a_failed_call(certificates, monkeypatc
 
 
 def test_forwarded_calls_succeed_while_the_link_to_the_leader_gets_new_keys(certificates, monkeypatch, caplog):
-    """The client reaches one follower only. Each new connection refuses calls for a moment, and the client sends them again."""
+    """The client reaches one follower only.
+
+    Each new connection refuses calls for a moment, and the client sends them again.
+    """
 
     async def scenario(world):
         secure(world, certificates, "require")

@@ -1,6 +1,7 @@
 """Every alert of deploy/prometheus/alerts.yml fires when its fault is caused, and no other one does.
 
-A cluster runs in this process, and its metrics are read every 15 s of its time. Then promtool evaluates the rules over them.
+A cluster runs in this process, and its metrics are read every 15 s of its time. Then promtool evaluates the rules
+over them.
 """
 
 import json
@@ -34,7 +35,10 @@ INTERVAL_S = 15
 
 
 class Prometheus:
-    """Reads the metrics of all nodes at its intervals, and keeps those that the rules name. For promtool the test begins in 1970."""
+    """Reads the metrics of all nodes at its intervals, and keeps those that the rules name.
+
+    For promtool the test begins in 1970.
+    """
 
     def __init__(self, world):
         self.scrapes = 0

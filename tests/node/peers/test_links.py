@@ -175,9 +175,8 @@ async def test_forwarding_beyond_its_share_is_refused_and_leaves_the_link_to_raf
     refusal, forwarded = None, 0
     while refusal is None:
         frame = Frame(FrameKind.REQUEST, 0, Method.SUBMIT_TRANSFERS, 0, forwarded, bytes(3 * 1024 * 1024))
-        refusal = peer.link.forward(
-            frame, peer.back, trio.current_time() + FAR_S
-        )  # not flushed: the peer does not read
+        # Not flushed: the peer does not read.
+        refusal = peer.link.forward(frame, peer.back, trio.current_time() + FAR_S)
         forwarded += refusal is None
     assert (refusal.code, refusal.reason) == (Code.RESOURCE_EXHAUSTED, "OVERLOADED")
     assert refusal.retry_after_ms > 0
@@ -235,7 +234,9 @@ async def test_peer_that_has_started_again_is_dialled_without_the_rest_of_a_paus
 
 
 async def test_lost_peer_is_dialled_where_it_was_before_its_other_addresses(autojump_clock, peer):  # P01
-    """The first refusal does not count while the last messages of the peer are unread, and another address may swallow packets."""
+    """The first refusal does not count while the last messages of the peer are unread, and another address may
+    swallow packets.
+    """
     peer.book.record_advertised(PEER, 7, "n2:2")
     await trio.sleep(2)
     peer.dialled.clear()

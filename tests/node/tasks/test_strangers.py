@@ -1,4 +1,6 @@
-"""Callers without rights get small frames and little time, and buffers follow the memory (tests/FAULTS.md, N08, N09)."""
+"""Callers without rights get small frames and little time, and buffers follow the memory (tests/FAULTS.md,
+N08, N09).
+"""
 
 from contextlib import suppress
 

@@ -44,8 +44,9 @@ def edit(process, old, new):
 
 
 def encrypt(cluster):
-    """Give each node a certificate, before it is started, and return credentials for clients. Plain text is accepted,
-    too.
+    """Give each node a certificate, before it is started, and return credentials for clients.
+
+    Plain text is accepted, too.
     """
     issuer = certificates.Certificates(cluster.directory)
     for node_id, process in cluster.nodes.items():

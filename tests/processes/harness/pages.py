@@ -20,8 +20,9 @@ def lasting(lines):
 
 
 def typed(section):
-    """Every command of a section, as (machine, command, what it says there). `n1$` means the machine of n1,
-    `$` the reader's own.
+    """Every command of a section, as (machine, command, what it says there).
+
+    `n1$` means the machine of n1, `$` the reader's own.
     """
     for block in re.findall(r"^```console\n(.*?)^```", section, re.DOTALL | re.MULTILINE):
         for machine, command, said in re.findall(r"^(n\d|)\$ (.*)\n((?:(?!n?\d?\$ ).*\n)*)", block, re.MULTILINE):

@@ -1,4 +1,5 @@
 """Seeds of gossip clusters, the same ones each time (`make campaign MESH=1` draws others).
+
 A seed is always the same run.
 """
 

@@ -36,6 +36,7 @@ class Elected(Notes):
 
 def test_node_applies_its_log_before_it_takes_over_the_leadership(monkeypatch):
     """Here a node applies 50 entries a second, so after a restart it needs a second for its log.
+
     It is asked to lead all the while.
     """
     monkeypatch.setattr(costs, "APPLY_NS_MAX", 1)

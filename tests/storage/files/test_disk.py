@@ -108,8 +108,9 @@ def test_last_batch_is_written_again_at_a_start_because_it_may_be_in_the_page_ca
 
 @pytest.mark.long
 def test_sectors_of_a_torn_write_never_reappear_after_a_failed_sync():
-    """The next start cuts a torn write off, and its sync fails. The one after that reads zeros, though the disk still
-    holds the sectors (ATC'20).
+    """The next start cuts a torn write off, and its sync fails.
+
+    The one after that reads zeros, though the disk still holds the sectors (ATC'20).
     """
     torn = append(entry(2, body=b"a" * 500 + bytes(1200) + b"b" * 500), entry(3))  # five sectors, one zero by content
     history = [append(entry(1)), torn]

@@ -1,5 +1,6 @@
-"""Power is cut between every two operations of what a node does with its disk; see crash_points.py. D01, D02, D11-D14,
-D24.
+"""Power is cut between every two operations of what a node does with its disk; see crash_points.py.
+
+D01, D02, D11-D14, D24.
 
 The log is appended to, rolled, replaced in part, replaced by a new one and pruned; snapshots are written, received, and
 deleted. A restore is cut in the same way where its backup is at hand, in offline/test_restore.py.

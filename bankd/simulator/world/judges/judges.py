@@ -1,7 +1,7 @@
-"""Call each judge for what concerns it.
+"""Pass each event of a run to the judges that it concerns.
 
-Within a turn the order is that of causes: roles, writes, commits, applied entries, answers, messages. Most turns are heartbeats, so
-a judge is called only for what changed.
+Within a turn, causes are judged before their effects: roles, writes, commits, applied entries, answers, messages. Most
+turns are only heartbeats, so a judge is called only when its subject has changed.
 """
 
 from collections.abc import Sequence
@@ -74,7 +74,7 @@ class Judges:
         self._answers = Answers(plan, cluster, self._calls, self._elections, self._bank, self._commits, self._states)
         self._progress = Progress(plan, cluster)
         self._replicas: dict[NodeId, Replica] = {}
-        self.report = Report((), operations=0, unjudged=0)  # on the history, after it was judged
+        self.report = Report((), operations=0, unjudged=0)  # the history checkers' report, set by `finish`
 
     @property
     def elections(self) -> int:
@@ -93,7 +93,7 @@ class Judges:
     # Processes
 
     def process_started(self, now_ns: int, node: NodeId, replica: Replica, found: StartupState) -> None:
-        """A process accepted what is on its disk, and has stepped no event yet."""
+        """A process has accepted the data on its disk, and has not stepped any event yet."""
         record = self._node(now_ns, node)
         before, record.running = record.content, True
         record.leads = record.led = Term(0)
@@ -187,7 +187,7 @@ class Judges:
                     self._times.elected(node)
 
     def _take_writes(self, node: NodeRecord, persists: Sequence[Persist]) -> SnapshotRef | None:
-        """Returns the snapshot after which the node begins a new log, if it does."""
+        """Pass a turn's writes to the judges. Return the snapshot after which the node begins a new log, if any."""
         base = None
         for persist in persists:
             if persist.base is not None:
@@ -226,7 +226,7 @@ class Judges:
         self._progress.called(client, operation, request)
 
     def answered(self, now_ns: int, client: int, operation: int, result: Result | None) -> None:
-        """A client's call ends. None: its outcome is unknown."""
+        """A client's call has ended. `result` is None if its outcome is unknown."""
         self._answers.client_answered(result)
         self._progress.answered(client, operation, result)
 
@@ -267,5 +267,5 @@ class Judges:
 
 
 def drift_ppm_max(plan: Plan) -> int:
-    """How far apart the clocks of nodes and of the history may be, which excuses bounded reads that look too old."""
+    """Return how much the rates of two clocks may differ. A bounded read may appear too old by that much."""
     return 2 * max((abs(traits.drift_ppm) for traits in plan.traits), default=0)

@@ -114,8 +114,9 @@ class Log:
         return self._chain[index - 1].term if index else Term(0)
 
     def has(self, index: LogIndex, term: Term) -> bool:
-        """Whether the log has this entry. The term is enough: logs that agree on it are equal up to there
-        (see `logs`).
+        """Whether the log has this entry.
+
+        The term is enough: logs that agree on it are equal up to there (see `logs`).
         """
         return index <= self.last_index and self.term_at(index) == term
 

@@ -66,8 +66,9 @@ class Progress:
             self._has_read |= request.mode == LINEARIZABLE
 
     def check(self) -> None:
-        """The deadline for a write has passed. Raise a violation, unless one was acknowledged or the delay
-        is excused.
+        """The deadline for a write has passed.
+
+        Raise a violation, unless one was acknowledged or the delay is excused.
         """
         self.due_ns = NEVER_NS
         healthy = self._cluster.healthy

@@ -166,8 +166,9 @@ class ClusterRecord:
         return covered + max(differs - 1, 0)
 
     def is_tampered(self, name: NodeId, *kinds: type[Rot | OlderCopy | Wipe], since_ns: int = 0) -> bool:
-        """Whether the plan has changed this disk in one of these ways. If so, missing data is not the
-        program's fault.
+        """Whether the plan has changed this disk in one of these ways.
+
+        If so, missing data is not the program's fault.
         """
         return any(
             isinstance(fault, kinds) and fault.node == name and since_ns <= fault.at_ns <= self.now_ns

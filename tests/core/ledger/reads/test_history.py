@@ -1,4 +1,6 @@
-"""The history of an account, or of all: the same transfers and balances as a bank that anyone can check by eye finds, page by page."""
+"""The history of an account, or of all: the same transfers and balances as a bank that anyone can check by eye finds,
+page by page.
+"""
 
 import attrs
 import pytest

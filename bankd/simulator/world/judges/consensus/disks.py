@@ -1,4 +1,5 @@
 """D1: after a crash the disk has everything durable, and a prefix of the other writes.
+
 The term on a disk never decreases.
 
 So a start may find one of a few states: the durable one, the durable one with the first write in progress, with the
@@ -77,8 +78,9 @@ class Disks:
     # Starts
 
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent) -> None:
-        """Check the state that a process started with, and record it as durable. `before` is what was durable
-        until then.
+        """Check the state that a process started with, and record it as durable.
+
+        `before` is what was durable until then.
         """
         recovered = found.recovered
         is_whole = not node.durable_state.term or _is_prefix(node, found)

@@ -51,8 +51,9 @@ class Refills:
         self._flipped[node].add(flip.path.name)
 
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent, *, is_whole: bool) -> None:
-        """Judge a start. `before` is what the disk had before it, and `is_whole` tells whether all of that is
-        still there.
+        """Judge a start.
+
+        `before` is what the disk had before it, and `is_whole` tells whether all of that is still there.
         """
         cluster = self._cluster
         begins_refill = found.refilling and not (node.refilling and is_whole)

@@ -1,10 +1,11 @@
 """What a node says must be true of its disk: votes, requests for votes, and acknowledgements of entries (S1, S2).
 
-A message that may leave immediately is compared with the disk as it is. A message that waits for a write is compared with the
-disk after that write. If the disk is in a newer term than the message, the node can no longer break that promise.
+A message that may leave immediately is compared with the disk as it is. A message that waits for a write is compared
+with the disk after that write. If the disk is in a newer term than the message, the node can no longer break
+that promise.
 
-S2: only a node that a majority elected speaks as a leader. S4: a follower acknowledges only entries that its leader has, and
-a leader calls only committed entries committed. S1: a leader sends only durable snapshots.
+S2: only a node that a majority elected sends messages as a leader. S4: a follower acknowledges only entries that its
+leader has, and a leader announces an entry as committed only if it is. S1: a leader sends only durable snapshots.
 """
 
 from collections.abc import Iterable
@@ -34,7 +35,7 @@ class SentMessages:
         self._refills = refills
 
     def sent(self, node: NodeRecord, message: PeerMessage) -> None:
-        """A message leaves a node. The most frequent kinds come first."""
+        """Judge a message that leaves a node. The most frequent kinds are tested first."""
         if node.lost:
             self._refills.sent(node, message)
         kind = type(message)
@@ -54,8 +55,8 @@ class SentMessages:
             if message.granted and not message.pre_vote:
                 self._check_vote(node, message.term, message.to, "votes for")
                 if node.durable_state.term > message.term:
-                    # The voter campaigned in the next term within the same turn. It wrote only that term, and can vote in
-                    # this one no more.
+                    # The voter campaigned in the next term within the same turn. It wrote only that term, and can vote
+                    # in this one no more.
                     self._elections.voted(node, HardState(message.term, message.to))
         elif isinstance(message, VoteRequest) and not message.pre_vote:
             self._check_vote(node, message.term, node.name, "asks for votes as")
@@ -64,8 +65,8 @@ class SentMessages:
     def check_arrived(self, node: NodeRecord, events: Iterable[Event]) -> None:
         """S4: the entries of an append follow the entry that it names, without a gap.
 
-        A leader may join appends after its turn (`bankd/driver/spare_appends.py`), so they are checked where they arrive.
-        A follower ignores a malformed append and gets its entries later, so no other judge would notice.
+        A leader may join appends after its turn (`bankd/driver/spare_appends.py`), so they are checked where they
+        arrive. A follower ignores a malformed append and gets its entries later, so no other judge would notice.
         """
         for event in events:
             if type(event) is Received and type(append := event.message) is AppendRequest:
@@ -75,7 +76,9 @@ class SentMessages:
                         raise node.violation("S4", text)
 
     def check_reach(self, node: NodeRecord, events: Iterable[Event], persists: Iterable[Persist]) -> None:
-        """A follower acknowledges only entries up to the end of an append: what stands after it may differ."""
+        """Check that a follower acknowledges nothing beyond the end of an append, because its later entries
+        may differ.
+        """
         reach = node.commit_index
         for event in events:
             if type(event) is Received and isinstance(append := event.message, AppendRequest):
@@ -86,7 +89,7 @@ class SentMessages:
                 raise node.violation("S1", text)
 
     def check_stable_index(self, node: NodeRecord, stable_index: LogIndex) -> None:
-        """A node believes that its log is durable up to here. As a leader it counts that."""
+        """Check that the log is durable as far as the node believes. A leader counts this index towards commits."""
         log = node.log
         if stable_index > log.last_index or not self._cluster.is_durable(node, stable_index, log.term_at(stable_index)):
             text = f"takes entry {stable_index} of its log for durable, and that is still in progress"
