@@ -6,7 +6,7 @@ is decided in `core/raft`.
 
 Entry bodies are the bulk of all traffic, so an AppendRequest is put together by hand, and its bodies are copied once. For one of 64 KiB
 that takes 10 us, and 30 us by the generated class; for a single transfer 4.0 us and 4.4 us. Messages that have only numbers are written by hand, too:
-a node that has just woken pays for the amount of code that it runs through (frequent_calls.py).
+a node that has just woken pays for the amount of code that it runs through.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
