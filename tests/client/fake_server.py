@@ -13,7 +13,7 @@ them end with the `with` block.
 
 import socket
 from collections import Counter, deque
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from ssl import SSLSocket
 from threading import Condition, Event, Lock, Thread
 from weakref import finalize
@@ -68,6 +68,7 @@ from bankd.wire.responses import encode_response
 from bankd.wire.snapshot_codec import PART_BYTES_MAX, snapshot_not_found
 from tests.client.snapshots import snapshot_of
 
+UNUSED_S_MAX = 20  # only a test that fails waits this long for a connection to end
 CLUSTER_ID = ClusterId(0x7F3A9C2055D1E804)
 FIRST_TIME_NS = 1_700_000_000_000_000_000  # the stamp of index 0; every entry is one second later
 SNAPSHOTS_KEPT = 2
@@ -208,6 +209,7 @@ class FakeServer:
         self.names_leader = True  # off: its greeting says nothing about who leads
         self._script = deque()
         self._lock = Lock()
+        self._tls_lock = Lock()
         self._open = set()
         self._threads = []
         self._held = []
@@ -254,9 +256,10 @@ class FakeServer:
                     socket.socket.shutdown(connection, socket.SHUT_RDWR)
 
     def wait_unused(self):
-        """Until every client has ended its connection."""
+        """Wait until every client has ended its connection, and fail if one does not."""
         for thread in self._threads[1:]:  # the first accepts them
-            thread.join()
+            thread.join(UNUSED_S_MAX)
+            assert not thread.is_alive(), "a client's connection is still open"
 
     def script(self, *steps):
         """What to do with the next requests, one step each; afterwards they are answered."""
@@ -298,10 +301,14 @@ class FakeServer:
                         greeted = self._greet(connection, frame, output)
                         decoder.frame_bytes_max = FRAME_BYTES_MAX
                 if output:
-                    connection.sendall(b"".join(output))
+                    self._send(connection, b"".join(output))
         with self._lock:
             self._open.discard(connection)
             connection.close()
+
+    def _send(self, connection, data):
+        with self._tls_lock if self.tls else nullcontext():  # two threads that write at once would damage the session
+            connection.sendall(data)
 
     def _encrypt(self, connection):
         if self.tls is None:
@@ -405,12 +412,12 @@ class FakeServer:
     def _answer_later(self, connection, data, release):
         release.wait()
         with suppress(OSError):
-            connection.sendall(data)
+            self._send(connection, data)
 
     def _answer_change(self, connection, frame, request):
         self.bank.wait_for_change(request.query, request.wait_ms / 1000, self.node_id)
         with suppress(OSError):
-            connection.sendall(self._answer(frame, request))
+            self._send(connection, self._answer(frame, request))
 
     def _answer(self, frame, request):
         """The whole frame; a write has taken effect."""

@@ -4,6 +4,7 @@ The caller does not notice.
 
 import signal
 from contextlib import contextmanager
+from functools import partial
 from socket import socket
 from threading import Event
 
@@ -25,6 +26,8 @@ from tests.client.fake_server import (
     NeverAnswer,
     Refuse,
 )
+from tests.tls.certificates import Certificates, node
+from tests.tls.test_session import context
 
 BUSY = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", "busy", retryable=True, retry_after_ms=1)
 BROKEN = Refusal(Code.INTERNAL, "BROKEN", "a bug")
@@ -44,14 +47,23 @@ CALLS = {
 STEPS = [Answer(), Refuse(), Refuse(BUSY), Refuse(BROKEN), DropBefore(), DropAfter(), Garbage()]
 
 
+@pytest.fixture(scope="module", params=["plain text", "TLS"])
+def standing_connection(request, tmp_path_factory):
+    if request.param == "plain text":
+        return partial(connect, None, None)
+    certificates = Certificates(tmp_path_factory.mktemp("certificates"))
+    return partial(connect, context(certificates.issue(node("n1")), dials=False), certificates.ca)
+
+
 @contextmanager
-def standing_connection():
+def connect(tls, ca):
     """A client that has made a call, and its server."""
     bank = FakeBank()
     bank.open_account("a", 1000)
     for account in ("b", "ü"):
         bank.open_account(account, 0)
-    with FakeServer(bank) as server, SyncBankClient(server.address) as client:
+    with FakeServer(bank) as server, SyncBankClient(server.address, ca=ca) as client:
+        server.tls = tls
         client.get_balance("a")
         yield client, server
 
@@ -65,7 +77,7 @@ def result_of(call, client):
 
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
 @pytest.mark.parametrize("step", STEPS, ids=repr)
-def test_answer_does_not_depend_on_the_way(call, step, monkeypatch):
+def test_answer_does_not_depend_on_the_way(standing_connection, call, step, monkeypatch):
     seen = []
     for is_lone in (True, False):
         if not is_lone:
@@ -80,13 +92,13 @@ def test_answer_does_not_depend_on_the_way(call, step, monkeypatch):
     assert seen[0] == seen[1]
 
 
-def test_lone_call_needs_no_core(monkeypatch):
+def test_lone_call_needs_no_core(standing_connection, monkeypatch):
     with standing_connection() as (client, _server), monkeypatch.context() as patch:
         patch.delattr(ClientCore, "received")
         assert client.transfer("a", "b", 7).amount == 7
 
 
-def test_call_without_an_answer_is_unknown_at_its_deadline():
+def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):
     with standing_connection() as (client, server):
         server.script(NeverAnswer(apply=True))
         with pytest.raises(OutcomeUnknown):
@@ -116,7 +128,7 @@ def during_the_wait(monkeypatch, work):
     assert waited
 
 
-def test_signal_handler_may_pay_while_a_call_waits(monkeypatch):
+def test_signal_handler_may_pay_while_a_call_waits(standing_connection, monkeypatch):
     with standing_connection() as (client, server):
         paid, release = [], Event()
 
@@ -132,7 +144,7 @@ def test_signal_handler_may_pay_while_a_call_waits(monkeypatch):
         assert server.connections == 1
 
 
-def test_signal_handler_may_close_the_client_while_a_call_waits(monkeypatch):
+def test_signal_handler_may_close_the_client_while_a_call_waits(standing_connection, monkeypatch):
     with standing_connection() as (client, server):
         server.script(Hold(Event()))
         with during_the_wait(monkeypatch, client.close), pytest.raises(OutcomeUnknown, match="closed"):
@@ -146,7 +158,7 @@ class FullSocket(socket):
         return super().send(data[:10])
 
 
-def test_full_socket_gets_the_whole_request(monkeypatch):
+def test_full_socket_gets_the_whole_request(standing_connection, monkeypatch):
     monkeypatch.setattr(sockets, "socket", FullSocket)
     with standing_connection() as (client, server):
         assert client.transfer("a", "b", 7).amount == 7
@@ -154,7 +166,7 @@ def test_full_socket_gets_the_whole_request(monkeypatch):
         assert server.connections == 1
 
 
-def test_call_waits_for_the_rest_of_a_frame_that_a_full_socket_did_not_take(monkeypatch):
+def test_call_waits_for_the_rest_of_a_frame_that_a_full_socket_did_not_take(standing_connection, monkeypatch):
     monkeypatch.setattr(sockets, "socket", FullSocket)
     with standing_connection() as (client, server):
         server.script(NeverAnswer())
@@ -167,14 +179,14 @@ def test_call_waits_for_the_rest_of_a_frame_that_a_full_socket_did_not_take(monk
         assert server.connections == 1
 
 
-def test_refusal_of_a_payment_in_a_signal_handler_is_not_that_of_the_interrupted_one(monkeypatch):
+def test_refusal_of_a_payment_in_a_signal_handler_is_not_that_of_the_interrupted_one(standing_connection, monkeypatch):
     with standing_connection() as (client, server):
         server.script(Hold(Event()))
         with during_the_wait(monkeypatch, lambda: client.transfer("a", "b", 10**9)), pytest.raises(OutcomeUnknown):
             client.transfer("a", "b", 7, tx_id="t", timeout_s=5)
 
 
-def test_exception_of_a_signal_handler_reaches_the_program(monkeypatch):
+def test_exception_of_a_signal_handler_reaches_the_program(standing_connection, monkeypatch):
     def stop():
         raise RuntimeError("stop")
 
@@ -182,3 +194,33 @@ def test_exception_of_a_signal_handler_reaches_the_program(monkeypatch):
         server.script(Hold(Event()))
         with during_the_wait(monkeypatch, stop), pytest.raises(RuntimeError, match="stop"):
             client.transfer("a", "b", 7, timeout_s=5)
+
+
+class DamagingSocket(socket):
+    """Changes the last byte of the next read that brings data, when told to."""
+
+    is_damaging = False
+
+    def recv(self, size):
+        data = super().recv(size)
+        if data and DamagingSocket.is_damaging:
+            DamagingSocket.is_damaging = False
+            return data[:-1] + bytes([data[-1] ^ 1])
+        return data
+
+
+def test_damaged_answer_has_the_same_effect_with_and_without_the_core(standing_connection, monkeypatch):
+    monkeypatch.setattr(sockets, "socket", DamagingSocket)
+    seen = []
+    for is_lone in (True, False):
+        if not is_lone:
+            monkeypatch.setattr(ClientCore, "idle_connection", lambda _core, _call: None)
+        with standing_connection() as (client, server):
+            DamagingSocket.is_damaging = True
+            result = result_of(CALLS["transfer"], client)
+            seen.append((repr(result).replace(server.address, "n1"), server.tx_id_counts, server.connections))
+    assert seen[0] == seen[1]
+    if server.tls is None:
+        assert (result.ok, server.tx_id_counts) == (True, {"t": 2})
+    else:  # a failure of TLS is not retried
+        assert (result[0], server.tx_id_counts) == (OutcomeUnknown, {"t": 1})
