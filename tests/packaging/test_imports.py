@@ -2,10 +2,20 @@
 there for every platform.
 """
 
+import json
+import os
+import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+
+from tests.client.fake_server import FakeServer
+from tests.gateway.harness.calls import DEADLINE_S, Bank, transfer_request
+from tests.gateway.harness.process import GatewayProcess, free_address
+
+BACKUP = Path(__file__).parents[1] / "compatibility/backups/version-6.snap"  # it has history files
 
 SCRIPT = """
 import importlib, pkgutil, sys
@@ -29,11 +39,25 @@ def test_client_and_bankctl_work_without_what_others_need(package, libraries):
     assert len(done.stdout.splitlines()) >= 9
 
 
-@pytest.mark.parametrize("module", ["bankd.snapshot.files", "bankd.gateway.serve"])
-def test_bankctl_verifies_backups_and_a_gateway_runs_without_numpy(module):
-    """Nodes, which serve gRPC too, need it."""
-    script = f"import sys; sys.modules['numpy'] = None; import {module}"
-    subprocess.run([sys.executable, "-c", script], check=True)
+def test_bankctl_verifies_backups_and_a_gateway_runs_without_numpy(tmp_path, monkeypatch):
+    """Both do their real work here, since a function may import a module only when it is called."""
+    (tmp_path / "numpy.py").write_text("raise ImportError('numpy is not installed')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+
+    command = [sys.executable, "-m", "bankctl", "snapshot", "show", BACKUP, "-o", "json"]
+    shown = subprocess.run(command, capture_output=True, text=True)
+    assert shown.returncode == 0, shown.stderr
+    assert json.loads(shown.stdout)["transfers"] == "60"
+
+    with FakeServer() as node:
+        node.bank.open_account("a", 100)
+        node.bank.open_account("b", 0)
+        with GatewayProcess(tmp_path, [node.address], settings=f'http = "{free_address()}"') as gateway:
+            with gateway.channel() as channel:
+                Bank(channel).bank.Transfer(transfer_request("a", "b", 60, "t1"), timeout=DEADLINE_S)
+            gateway.signal(signal.SIGTERM)
+            assert gateway.wait_exit() == 0, gateway.stderr
+        assert node.tx_id_counts == {"t1": 1}
 
 
 @pytest.mark.parametrize(

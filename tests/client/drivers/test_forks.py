@@ -58,12 +58,14 @@ def test_connection_ends_with_its_client_although_a_child_holds_a_copy(server, c
     child = threading.Thread(target=in_child, args=(idle,))
     child.start()
     os.read(forked, 1)
-    client.close()
-    server.wait_unused()
-    os.close(close)
-    child.join()
-    for pipe in (closed, forked, tell):
-        os.close(pipe)
+    try:
+        client.close()
+        server.wait_unused()
+    finally:  # otherwise a failure would leave the child waiting, and pytest with it
+        os.close(close)
+        child.join()
+        for pipe in (closed, forked, tell):
+            os.close(pipe)
 
 
 def test_client_that_was_closed_before_a_fork_is_closed_in_the_child(client):
