@@ -86,9 +86,7 @@ def reading_line(operations: int, rounds: int) -> str:
 
 
 def decided_lines(rounds: int) -> Iterator[str]:
-    """How many histories the search decides, of clients that all call at the same time and leave writes of
-    unknown outcome.
-    """
+    """Measure how many histories the search decides, if all clients call at once and leave writes unknown."""
     for clients in (5, 10, 20, 30):
         for unknown in (0.05, 0.2):
             for indexed in (True, False):

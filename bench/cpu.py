@@ -17,8 +17,9 @@ TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
 
 
 def process_cpu_s(pid: int) -> float:
-    """What a running process has used so far, with all its threads, to the nanosecond:
-    `/proc/PID/stat` counts hundredths of a second.
+    """The processor time that a running process has used so far, in all its threads.
+
+    It is exact to the nanosecond; `/proc/PID/stat` counts only hundredths of a second.
     """
     return time.clock_gettime((~pid << 3) | 2)  # the clock that clock_getcpuclockid(3) gives for a process
 

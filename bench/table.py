@@ -1,6 +1,4 @@
-"""Collect figures over rounds and print them as a Markdown table, each with its ratio to a baseline of the
-same round.
-"""
+"""Collect figures over rounds, and print them as a Markdown table with ratios to a baseline of the same round."""
 
 import statistics
 from collections.abc import Sequence

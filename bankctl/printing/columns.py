@@ -73,9 +73,7 @@ def milliseconds(microseconds: float) -> str:
 
 
 def ago(milliseconds: float) -> str:
-    """Format a duration in seconds, or in minutes from two minutes on, because a dead node is remembered for
-    an hour.
-    """
+    """Format a duration in seconds, or from two minutes on in minutes: a dead node is remembered for an hour."""
     return f"{milliseconds / 1000:.1f} s" if milliseconds < 120_000 else f"{milliseconds // 60_000:.0f} min"
 
 

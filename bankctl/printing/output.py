@@ -271,9 +271,7 @@ def styled(text: str, style: str, color: bool) -> str:
 
 
 def one_line(text: str) -> str:
-    """Replace line breaks and other control characters with spaces, because the text may come from an
-    untrusted source.
-    """
+    """Replace line breaks and other control characters with spaces, because the text may be untrusted."""
     return "".join(character if character.isprintable() else " " for character in text)
 
 

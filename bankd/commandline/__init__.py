@@ -1,3 +1,1 @@
-"""What every command of `bankd` needs on a command line: read what was typed, print results, show progress,
-ask for confirmation.
-"""
+"""What every `bankd` command needs: parse arguments, print results, show progress, and ask for confirmation."""

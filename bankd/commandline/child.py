@@ -1,5 +1,7 @@
-"""`python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started
-it has ended, however that was.
+"""Run a `bankd` command that ends with its parent.
+
+`python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started it
+has ended, for whatever reason.
 
 Its stdin is a pipe into which nothing is written. When no process has the other end any more, reading it returns.
 (Linux can send a signal when the parent ends, but does so already when the thread ends that started the child.)

@@ -1,6 +1,4 @@
-"""The parser of flags and arguments for every command of `bankd`: argparse, with the errors and suggestions
-of bankctl.
-"""
+"""The parser for every `bankd` command: argparse, with the errors and suggestions of bankctl."""
 
 import argparse
 from collections.abc import Callable, Sequence

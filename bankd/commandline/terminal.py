@@ -87,9 +87,7 @@ class Progress:
 
 
 class MembershipProgress:
-    """Print a line for each stage of a membership change, and a bar while a node receives a snapshot,
-    and then the log.
-    """
+    """Print each stage of a membership change, with a bar while a node receives a snapshot and then the log."""
 
     def __init__(self, new_bar: Callable[..., Progress], note: Callable[[str], object]) -> None:
         """`new_bar` takes `in_bytes`."""

@@ -106,8 +106,9 @@ class Process:
 
 @cache
 def _pipe_of_children() -> tuple[int, int]:
-    """Return the two ends of the pipe that tells all children when this process has ended:
-    only it has the second one.
+    """Return both ends of the pipe that tells all children when this process has ended.
+
+    Only this process holds the second end.
     """
     return os.pipe()
 

@@ -89,9 +89,7 @@ class Http2Connection:
         on_output: Callable[[], None],
         find_standing: FindStanding = allow_all,
     ) -> None:
-        """`on_output` is called when there is something to send after there was nothing,
-        or when the connection is finished.
-        """
+        """`on_output` is called when output becomes available, and when the connection is finished."""
         self.output: list[bytes] = []
         self.streams: dict[int, Stream] = {}
         self.finished = False  # send what is in `output`, and close the connection

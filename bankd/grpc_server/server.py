@@ -189,8 +189,7 @@ class GrpcServer:
             connection.go_away()
 
     def _receive(self) -> None:
-        """While several clients are sending, look again: the calls that others have sent meanwhile then share the work
-        of this pass.
+        """Poll again while several clients are sending, so that their new calls share the work of this pass.
 
         No socket has a second turn. The end of a connection would close it before its answers have left.
         """
@@ -337,8 +336,10 @@ class GrpcServer:
             connection.check()
 
     def _make_room(self, listener: _Listener) -> None:
-        """Ask clients without calls to connect again, as many as found no room: first those of the host that has most,
-        and of these the ones that have made no call for longest. Others may then be first.
+        """Ask idle clients to reconnect, as many as have found no room. Other clients may then connect first.
+
+        The clients of the host with the most connections are asked first, and among them those that have been
+        idle longest.
         """
         idle = [connection for connection in listener.connections if connection.idle_s] if listener.refused else []
         order = lambda connection: (listener.by_host[connection.host], connection.idle_s)  # noqa: E731

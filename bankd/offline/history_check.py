@@ -1,5 +1,6 @@
-"""Check the history files of a data directory: that each is the one that its name says,
-and that no id occurs twice in the whole history.
+"""Check the history files of a data directory.
+
+The content of each must match its name, and no id may occur twice in the whole history.
 
 `snapshot_check` reads the transfers in these files, and adds them up.
 """
@@ -68,9 +69,7 @@ def with_ids_checked(found: SnapshotCheck) -> SnapshotCheck:
 
 
 def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
-    """Return the damage if the id of a transfer or a request in history files occurs a second time,
-    there or in memory.
-    """
+    """Return the damage if an id in the history files occurs a second time, there or in memory."""
     state, filed = ledger.freeze(), ledger.filed
     if filed is None:
         return None

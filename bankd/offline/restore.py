@@ -124,8 +124,9 @@ def create_with_state(
     ids_from: Iterable[Path],
     peers: Mapping[NodeId, Start] | None = None,
 ) -> None:
-    """Make a data directory for a new cluster, with the snapshot of an old one, and a log that begins after it and
-    holds no vote.
+    """Make a data directory for a new cluster from the snapshot of an old one.
+
+    Its log begins after the snapshot, and holds no vote.
 
     `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the
     first start takes some 20 s for 10 million transfers.

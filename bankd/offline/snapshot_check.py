@@ -139,8 +139,9 @@ def newest_sound(snapshots: Sequence[SnapshotCheck]) -> SnapshotCheck | None:
 
 
 def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None, commands_bytes: int) -> str | None:
-    """Return what was expected where a snapshot is not this state with these members, after a log with so many bytes of
-    commands; None: it is.
+    """Compare a snapshot with this state, these members, and the bytes of commands in the log.
+
+    Return None if they agree, and otherwise a description of what was expected.
 
     `configuration`: the body of its entry. Where the members listen is not compared: a node may have learnt better.
     Neither is the cluster version: a program that reads only version 1 leaves it out.

@@ -194,8 +194,9 @@ def _notes(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[Finding]:
 
 
 def require_data_dir(path: Path) -> None:
-    """Raise FileUnusable, or DataDirUnusable, if this is not a data directory, or a command that changes it
-    was interrupted.
+    """Check that this is a data directory, and that no command that changes it was interrupted.
+
+    Raises FileUnusable or DataDirUnusable otherwise.
     """
     names = list_names(path)
     if (path / NEXT / META).exists():

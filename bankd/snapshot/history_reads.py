@@ -1,5 +1,4 @@
-"""Read from history files for the ledger: the rows with certain ids, a page of a history, or past
-balances (core/ledger/filed.py).
+"""Read history files for the ledger: rows by id, a page of a history, or past balances (core/ledger/filed.py).
 
 A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the
 interpreter's lock.

@@ -1,5 +1,4 @@
-"""Keep the id index of a node (storage/history/id_index.py): add history files to it, merge its segments, and make
-damaged ones again.
+"""Maintain a node's id index (storage/history/id_index.py): add files, merge segments, and rebuild damaged ones.
 
 Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a
 start; one call waits for another. `tidy` replaces segments that are there already.
@@ -166,8 +165,9 @@ class Indexer:
         return builder
 
     def _merge_and_load(self, segments: Sequence[Segment], draft_name: str) -> Work[list[Segment]]:
-        """Merge the segments that were just made before their filters are loaded: those of single files would take
-        three times the memory.
+        """Merge the new segments before their filters are loaded.
+
+        The filters of single files would take three times the memory.
         """
         merged = list[Segment]()
         for is_new, following in groupby(segments, lambda segment: segment.filter is None):
@@ -192,8 +192,7 @@ class Indexer:
     # Tidying
 
     def tidy(self, listed: Sequence[HistoryFile]) -> Work[bool]:
-        """Make damaged segments again, merge those of the files that a durable snapshot lists, and delete all that are
-        not used.
+        """Rebuild damaged segments, merge those of the files in a durable snapshot, and delete unused ones.
 
         Return whether a long merge had its share, so that another call may find more to do.
 
@@ -224,8 +223,9 @@ class Indexer:
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
-        """The last segments of a long merge become one first: until it ends, each of them costs every new id a look at
-        a filter.
+        """The last segments of a long merge are merged into one first.
+
+        Until the long merge ends, each of them costs every new id a lookup in a filter.
         """
         last = group[-1].contents.files[-1].number
         short = group

@@ -53,8 +53,9 @@ def next_step(work: Work[T], error: Exception | None = None) -> Step:
 
 
 def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
-    """Leave out the pauses of work while it has done fewer slices than are due, but not so many in a row that
-    heartbeats would be late.
+    """Skip the pauses of work that has done fewer slices than are due.
+
+    Only a few are skipped in a row, so that heartbeats are not late.
     """
     error: Exception | None = None
     done = in_a_row = 0

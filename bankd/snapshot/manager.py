@@ -86,8 +86,7 @@ class _HistoryUnusable(Exception):
 
 @attrs.define(eq=False)
 class SnapshotManager:
-    """`post` hands an event to the replica, `log_event` reports a `SnapshotEvent` for the log:
-    the event, the index, and details.
+    """`post` hands an event to the replica. `log_event` logs a `SnapshotEvent`, with its index and details.
 
     `prune` deletes what of the log is covered up to an index, and returns how many files.
     `sent_bytes` of a snapshot go into one message.

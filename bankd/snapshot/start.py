@@ -67,9 +67,7 @@ FIRST_INDEX: Final = LogIndex(1)
 
 @attrs.frozen
 class Admission:
-    """The result of a handshake between a node that joins and a seed: the cluster's id,
-    and the directory id of the node's new directory.
-    """
+    """What a joining node has after its handshake with a seed: the cluster's id, and its own new directory id."""
 
     cluster_id: ClusterId
     directory_id: DirectoryId

@@ -1,5 +1,4 @@
-"""The certificate, key and CAs of one process: load them, check them, and load them again when their files
-have changed.
+"""Load and check the certificate, key and CAs of one process, and reload them when their files change.
 
 A new certificate is used for new connections. Existing connections keep the old one.
 

@@ -1,5 +1,6 @@
-"""Run the load generator, which is written in Go (main.go): a client in Python would take more time than any
-server here.
+"""Run the load generator.
+
+It is written in Go (main.go), because a client in Python would take more time than any server here.
 
 It needs Debian's packages golang-go and golang-google-grpc-dev, and no network.
 """

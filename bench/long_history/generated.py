@@ -1,5 +1,6 @@
-"""Make the backup of a bank with a long history, without a ledger: that takes a fifth of the time of sending
-the transfers.
+"""Make the backup of a bank with a long history.
+
+This uses no ledger, and takes a fifth of the time of sending the transfers.
 
 The files are written by the code of a node, and `bankd restore` checks them as any other backup.
 """

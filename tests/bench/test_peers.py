@@ -1,6 +1,4 @@
-"""The comparison with other databases: what it reads and reports is right, and their transfers keep the same promises
-as ours.
-"""
+"""The comparison with other databases reads and reports correctly, and their transfers keep our promises."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,6 +1,4 @@
-"""Run a function in a child of a fork, as gunicorn --preload, celery and multiprocessing do with what they
-loaded before.
-"""
+"""Run a function in a forked child, as gunicorn --preload, celery and multiprocessing do."""
 
 import os
 import pickle

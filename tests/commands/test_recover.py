@@ -1,5 +1,6 @@
-"""`bankd recover` begins only where a node is lost, and a cluster can take it in: at night it is easily typed on the
-wrong machine.
+"""`bankd recover` begins only where a node is lost and a cluster can take it in.
+
+At night it is easily typed on the wrong machine.
 """
 
 import attrs

@@ -1,5 +1,6 @@
-"""A running gateway for the tests of behaviour, and a node behind it that has the real ledger,
-but no consensus and no disk.
+"""A running gateway for the tests of behaviour.
+
+The node behind it has the real ledger, but no consensus and no disk.
 
 One gateway process serves the whole session, so every test uses ids under its own `name`.
 test_lost_nodes.py has real nodes behind it.

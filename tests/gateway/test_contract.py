@@ -1,5 +1,6 @@
-"""docs/guarantees.md, in full, through all doors of the bank: the gateway with two gRPC libraries, gRPC in a node,
-and the nodes' own protocol.
+"""docs/guarantees.md, in full, through every interface of the bank.
+
+These are the gateway with two gRPC libraries, gRPC in a node, and the nodes' own protocol.
 """
 
 import re

@@ -1,5 +1,6 @@
-"""Nodes are added, replaced and removed while the cluster serves; a removed node learns it, and one that comes back
-disturbs no other.
+"""Nodes are added, replaced and removed while the cluster serves.
+
+A removed node learns of its removal, and disturbs no other node if it comes back.
 """
 
 from collections import Counter

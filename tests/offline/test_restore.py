@@ -1,5 +1,6 @@
-"""`bankd restore`: a new cluster with the old one's state, the same on every node; after an interruption no node starts
-with a part of it.
+"""`bankd restore` makes a new cluster with the old one's state, the same on every node.
+
+After an interruption, no node starts with a part of it.
 """
 
 import json

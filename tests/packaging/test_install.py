@@ -1,5 +1,7 @@
-"""The package as users install it: without development tools, outside the checkout, with the newest and the oldest
-versions that pyproject.toml allows."""
+"""The package as users install it: without development tools, and outside the checkout.
+
+It is tested with the newest and the oldest versions that pyproject.toml allows.
+"""
 
 import os
 import re

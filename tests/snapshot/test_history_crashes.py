@@ -1,5 +1,6 @@
-"""A crash at any point while old transfers move to history files: the next start has the same state,
-and the next snapshot goes on.
+"""A crash at any point while old transfers move to history files loses nothing.
+
+The next start has the same state, and the next snapshot continues.
 """
 
 from random import Random

@@ -219,8 +219,7 @@ class Raft(RaftStatus):
         return self._membership.raise_version(version)
 
     def revert_change(self) -> LogIndex:
-        """Return to the configuration before a change that cannot be committed, because its new voters have no quorum
-        (R13).
+        """Return to the configuration before a change that cannot commit: its new voters have no quorum (R13).
 
         Raises:
             NotLeader: ask the leader that it names.
@@ -272,9 +271,7 @@ class Raft(RaftStatus):
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
 
     def set_applies_backlog(self, applies_backlog: bool) -> None:
-        """Say whether this node has so many committed entries to apply that it could not serve for a while if
-        it led.
-        """
+        """Whether this node has so many committed entries to apply that it could not serve for a while as leader."""
         self._state.applies_backlog = applies_backlog
 
     def report_unreachable(self, peer: NodeId) -> None:

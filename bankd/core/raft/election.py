@@ -214,8 +214,9 @@ class Election:
             self._count_votes()
 
     def on_timeout_now(self, message: TimeoutNow) -> None:
-        """Campaign, because the leader transfers its leadership to this node: immediately,
-        or as soon as the backlog is applied.
+        """Campaign because the leader transfers its leadership to this node.
+
+        The campaign starts immediately, or as soon as the backlog is applied.
 
         An election timeout after the leader began, it continues to lead. It began earlier than its message came, so
         this node waits for half of that.
@@ -260,8 +261,7 @@ class Election:
             state.send(answer)
 
     def _has_lost_its_vote(self, message: VoteRequest) -> bool:
-        """Return whether the candidate has the same log as this node, and its last configuration excludes the
-        candidate.
+        """Whether the candidate has the same log as this node, and its last configuration excludes the candidate.
 
         Such a candidate has to lead only if no other node has that configuration (thesis 4.2.2). This node has it and
         can win itself. The refill of an older copy relies on this rule (see `refill`).

@@ -152,8 +152,9 @@ class Progress:
             self.probe_sent = False
 
     def measure_catch_up_round(self, last_index: LogIndex, now_tick: int, ticks_max: int) -> None:
-        """Measure whether a learner receives the log fast enough to become a voter: one round in fewer than
-        `ticks_max`.
+        """Measure whether a learner receives the log fast enough to become a voter.
+
+        It must finish one round in fewer than `ticks_max` ticks.
 
         A round ends when the learner has every entry that the log had when the round began. The next round starts at
         once (thesis 4.2.1).

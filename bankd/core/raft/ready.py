@@ -133,8 +133,9 @@ class MessageIgnored:
 
 @frozen
 class AcknowledgedEntriesLost:
-    """The leader knows that this node has acknowledged `index`, but its log ends earlier: the disk lost durable
-    entries (D10).
+    """The disk has lost durable entries (D10).
+
+    The leader knows that this node has acknowledged `index`, but its log ends earlier.
 
     The driver must restart the node as refilling before it takes part in anything.
     """
@@ -155,8 +156,10 @@ class Refilled:
 
 @frozen
 class ConfigurationChanged:
-    """This node uses another configuration: that of a snapshot, or of the entry at `index`, which may not be committed
-    and may still be truncated. The driver connects to its members; `addresses` has their addresses.
+    """This node now uses another configuration.
+
+    It is that of a snapshot, or of the entry at `index`, which may not be committed and may still be truncated. The
+    driver connects to its members; `addresses` has their addresses.
     """
 
     index: LogIndex

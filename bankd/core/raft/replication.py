@@ -187,8 +187,9 @@ class Replication:
             state.send(self._with_barrier(heartbeat, progress) if progress.refilling else heartbeat)
 
     def _with_barrier(self, heartbeat: HeartbeatRequest, progress: Progress) -> HeartbeatRequest:
-        """Add the barrier to a refilling member's heartbeat, if a quorum has confirmed that no later term had a
-        leader.
+        """Add the barrier to a refilling member's heartbeat.
+
+        This happens only after a quorum has confirmed that no later term had a leader.
         """
         state, wanted = self._state, progress.barrier_round
         others = {peer: other for peer, other in self.progress.items() if other is not progress}

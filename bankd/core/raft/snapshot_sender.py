@@ -65,8 +65,9 @@ def send_chunk(state: State, progress: Progress, wanted: ChunkWanted, data: byte
 
 
 def compactable_index(state: State, followers: Mapping[NodeId, Progress], active: set[NodeId]) -> LogIndex:
-    """Return the last index that can be dropped: a durable snapshot covers it, and no follower needs it after its
-    snapshot.
+    """Return the last index that can be dropped.
+
+    A durable snapshot must cover it, and no follower may need it after its snapshot.
 
     Followers that do not respond, or make no progress with their snapshot, are not considered.
     """

@@ -87,9 +87,7 @@ class RaftStatus:
 
     @property
     def committed_version(self) -> int:
-        """The cluster version of the newest configuration that this node knows to be committed
-        (see `core.versions`).
-        """
+        """The cluster version of the newest configuration that is known to be committed (see `core.versions`)."""
         return self._committed_configuration.configuration.version
 
     @property
@@ -134,8 +132,9 @@ class RaftStatus:
 
     @property
     def confirms_reads(self) -> bool:
-        """Whether reads have lately waited for this node: a leader sent it a round to confirm,
-        or it forwarded one itself.
+        """Whether reads have recently waited for this node.
+
+        They have if a leader sent it a round to confirm, or if it forwarded a read itself.
         """
         return self._state.now_tick - self._state.read_round_tick <= self._state.options.heartbeat_ticks
 

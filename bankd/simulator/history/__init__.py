@@ -1,7 +1,7 @@
 """Judge what clients of a bank asked and were answered: could one bank that keeps its promises have answered so?
 
 A history is a list of `Record`s, one for each call: what was asked, when, and the answer (`records.py`). Files hold one
-as a JSON object a line (`json_lines.py`, strict parsing in `fields.py`). `command.py` is `bankd check-history`. Two
+as a JSON object a line (`json_lines.py`). `command.py` is `bankd check-history`. Two
 checkers judge a history:
 
 **By log index** (`witness.py`). Most answers name the log entry that decided them. So the order is known, and a replay

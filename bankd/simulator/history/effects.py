@@ -93,8 +93,9 @@ class Contradiction(Exception):
 
 @attrs.define
 class IdAnswers:
-    """What all answers say about one id: the outcome, the first return that mentions it,
-    the last call that did not find it.
+    """What all answers say about one id.
+
+    That is its outcome, the first return that mentions it, and the last call that did not find it.
     """
 
     outcome: tuple[Asked, int] | None = None

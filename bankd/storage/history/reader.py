@@ -135,9 +135,7 @@ class HistoryReader:
         return row
 
     def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
-        """Yield each row of an account from `begin` up to but not including `end`, with the account's balance
-        after it.
-        """
+        """Yield an account's rows in `range(begin, end)`, each with the account's balance after it."""
         firsts = self._directory.pages
         keys = _Pairs(firsts)
         first = max(bisect_right(keys, (account, begin)) - 1, 0)

@@ -85,9 +85,7 @@ class HistoryStore:
         self._unlisted.add(name)
 
     def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
-        """Raise DiskFull unless the files for `rows` more transfers fit, with enough room left for the node to
-        take writes.
-        """
+        """Raise DiskFull unless the files for `rows` more transfers fit, and leave the node room to take writes."""
         written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
         self.require_room_for(max(0, ROW_BYTES * rows - written))
 

@@ -204,8 +204,9 @@ class Wal:
         self._write(writes, data_size(writes))
 
     def write_here(self, writes: Sequence[Write], data_bytes_max: int) -> bool:
-        """Write like `write`, but only if header and records take at most `data_bytes_max` and fit into the
-        current segment.
+        """Write like `write`, but only if the batch is small and fits into the current segment.
+
+        Header and records may take at most `data_bytes_max`.
 
         Return whether the batch was written. Raises the same errors as `write`.
         """

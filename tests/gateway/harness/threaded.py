@@ -1,5 +1,7 @@
-"""A gateway on an event loop in a thread, without signals and health probes: every request that a node
-receives from it is one that a test made, so a scripted node does what the script says."""
+"""A gateway on an event loop in a thread, without signals and health probes.
+
+Every request that a node receives from it is one that a test made, so a scripted node does what the script says.
+"""
 
 from contextlib import contextmanager
 from threading import Condition, Event, Thread

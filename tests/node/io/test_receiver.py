@@ -1,5 +1,6 @@
-"""Many connections that are received in one place: what they bring joins one turn of the loop,
-and none of them keeps the others waiting.
+"""Many connections are received in one place.
+
+What they bring joins one turn of the loop, and none of them keeps the others waiting.
 """
 
 import weakref

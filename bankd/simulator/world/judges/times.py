@@ -106,8 +106,9 @@ class Times:
         return {}
 
     def _has_heard(self, node: NodeRecord, agreeing: dict[NodeId, int]) -> bool:
-        """Whether the leader knows a quorum of these clocks: its own, and those that it read recently,
-        after its last jump.
+        """Whether the leader knows a quorum of these clocks.
+
+        It knows its own, and those that it has read recently and after its own last jump.
         """
         jumped_ns = self._clocks[node.name].monotonic_ns(self._jumped_ns.get(node.name, -HEARD_NS))
         since_ns = max(self._monotonic_ns(node) - HEARD_NS, jumped_ns + HEARD_NS)

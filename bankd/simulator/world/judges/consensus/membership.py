@@ -48,9 +48,7 @@ class MembershipChanges:
         node.configuration_index = before.index
 
     def _forget_losses(self, old: Configuration, new: Configuration) -> None:
-        """Treat a node that is added under a known name, but with a new data directory,
-        as one that has lost nothing.
-        """
+        """Treat a node that is added under a known name, but with a new directory, as having lost nothing."""
         for name in new.members - old.members:
             if (name, self._cluster.nodes[name].directory_id) in new.directory_ids:
                 self._cluster.nodes[name].lost = ()

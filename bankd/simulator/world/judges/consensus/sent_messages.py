@@ -76,9 +76,7 @@ class SentMessages:
                         raise node.violation("S4", text)
 
     def check_reach(self, node: NodeRecord, events: Iterable[Event], persists: Iterable[Persist]) -> None:
-        """Check that a follower acknowledges nothing beyond the end of an append, because its later entries
-        may differ.
-        """
+        """Check that a follower acknowledges nothing beyond an append, because its later entries may differ."""
         reach = node.commit_index
         for event in events:
             if type(event) is Received and isinstance(append := event.message, AppendRequest):

@@ -16,9 +16,7 @@ PAGE_TRANSFERS: Final = 7  # so that most statements have several pages
 def check_statements(
     node: NodeRecord, ledger: Ledger, history: HistoryFiles, transfers: Sequence[TransferRecord]
 ) -> None:
-    """Compare every account's statement with its balance, and with `transfers`: all that the log has recorded
-    so far.
-    """
+    """Compare every account's statement with its balance, and with `transfers`: all that the log has recorded."""
     accounts = ledger.read(ListAccounts(limit=1000))
     assert isinstance(accounts, AccountsPage), f"accounts were asked for, not {accounts}"
     for account in accounts.records:
