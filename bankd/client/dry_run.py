@@ -1,4 +1,4 @@
-"""Decide transfers here, by the ledger's own rules, without sending them."""
+"""Decide transfers locally, by the ledger's own rules, without sending them."""
 
 from collections.abc import Mapping, Sequence
 
@@ -11,7 +11,7 @@ from bankd.types import BATCH_TRANSFERS_MAX, AccountId, LogIndex, TimeNs, TxId
 
 
 class DryRun:
-    """The bank as of a log index, as far as the transfers need it. They take effect in it, one after the other."""
+    """The part of the bank that some transfers need, as of a log index. They take effect in it, one after the other."""
 
     def __init__(self, index: int, balances: Mapping[str, int], recorded: Sequence[Transfer]) -> None:
         """Start from the bank as it was at `index`.

@@ -1,11 +1,11 @@
-"""What a client's calls bring back, as frozen values.
+"""Define the results of a client's calls, which are frozen values.
 
-Amounts and balances are ints of minor units; times are nanoseconds since 1970 UTC, stamped by a
-leader; an index is the log index that the answer reflects, fit for a later `at_least` read.
+Amounts and balances are ints of minor units. Times are nanoseconds since 1970 UTC, stamped by a leader. An `index` is
+the log index that the answer reflects, and can be passed as the `at_least` of a later read.
 
-`to_dict` makes what a web handler can return: ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are
-text, since JavaScript and others round them, statuses are names, times are RFC 3339 in UTC, and what is not known is left out.
-FastAPI returns a result in that shape by itself (bankd/json_result.py).
+`to_dict` returns a result ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are text, because
+JavaScript and others would round them. Statuses are names, times are RFC 3339 in UTC, and unknown values are left out.
+A FastAPI route can return a result as it is, and answers in the same shape (bankd/json_result.py).
 """
 
 import time
@@ -22,13 +22,13 @@ _Class = TypeVar("_Class", bound=type)
 
 
 def rfc3339(time_ns: int) -> str:
-    """UTC, to the nanosecond: digits are cut, not computed."""
+    """Format a time as RFC 3339 in UTC, with all nine digits of the nanoseconds."""
     seconds, rest_ns = divmod(time_ns, 1_000_000_000)
     return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}.{rest_ns:09}Z"
 
 
 def read_name(mode: ReadMode) -> str:
-    """The word for it on the command line and in JSON."""
+    """Return the name of a read mode, as used on the command line and in JSON."""
     match mode:
         case Bounded():
             return "bounded"
@@ -61,11 +61,13 @@ def _beyond_status(error: BankError | None) -> str | None:
 @_result
 @attrs.frozen
 class Account:
-    """An account as of `index`.
+    """An account as of the log index `index`.
 
-    `create_account` answers with the account as it was opened: the balance is the opening one, and
-    `created_ns` is 0 because that answer carries no time. `repeated` says that the request id was recorded before, at `index`,
-    and nothing moved now. It is not compared: the answer to a retry equals the first answer.
+    `create_account` returns the account as it was opened. Its `balance` is then the opening balance, and `created_ns`
+    is 0 because that answer carries no time.
+
+    `repeated` says that the request id was recorded before, at `index`, and that nothing moved now. Comparisons ignore
+    it, so the answer to a retry equals the first answer.
     """
 
     account: str
@@ -77,7 +79,7 @@ class Account:
     repeated: bool = attrs.field(default=False, eq=False)
 
     def to_dict(self) -> Json:
-        """For JSON; see the module."""
+        """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
         return _known(
             {
                 "account": self.account,
@@ -94,9 +96,12 @@ class Account:
 @_result
 @attrs.frozen
 class Balance:
-    """A balance as of `index`; `age_ms` says how old that may be, for the read modes `Bounded` and `Stale`.
+    """The balance of an account as of the log index `index`.
 
-    `provisional` says that `get_balance_at` was asked for a time in the future: this is the balance now, and it may change.
+    `read` is the read mode that was used. With `Bounded` and `Stale`, `age_ms` says how old the balance may be.
+
+    `provisional` says that `get_balance_at` was asked for a time in the future. The balance is then the present one,
+    and may still change.
     """
 
     account: str
@@ -107,7 +112,7 @@ class Balance:
     provisional: bool = False
 
     def to_dict(self) -> Json:
-        """For JSON; see the module. `age_ms` only where the read mode allows an old answer."""
+        """Return the fields ready for JSON. `age_ms` is included only if the read mode allows an old answer."""
         return _known(
             {
                 "account": self.account,
@@ -123,13 +128,16 @@ class Balance:
 @_result
 @attrs.frozen
 class Transfer:
-    """The outcome of one transfer.
+    """A transfer and its outcome.
 
-    `index` and `time_ns` are those of the log entry that decided it first, on a retry as well.
-    `available` is the balance found when the funds did not suffice, or what was left to reverse when that was too little.
+    `index` and `time_ns` are those of the log entry that first decided it, even in the answer to a retry.
 
-    `error` is None if the money moved, wherever the transfer comes from. Otherwise it is what `transfer` raises: the
-    ledger's refusal, an id conflict, or what kept the answer away. Without a recorded outcome the status is UNKNOWN.
+    `error` is None if the money moved, whichever method returned the transfer. Otherwise it is what `transfer` raises:
+    the ledger's refusal, an id conflict, or the failure that prevented an answer. Without a recorded outcome, the
+    status is UNKNOWN.
+
+    If the funds did not suffice, `available` is the balance that was found. If a reversal asked for too much, it is the
+    amount that was left to reverse.
     """
 
     tx_id: str
@@ -144,20 +152,21 @@ class Transfer:
     memo: str = ""
     reference: str = ""
     reverses: str = ""  # the id of the transfer that this one reverses
-    reversed: int = 0  # how much of it later transfers had returned when `get_transfer_status` answered
-    reversals: tuple[str, ...] = ()  # the ids of these transfers
-    balance: int | None = None  # in the history of an account: what it held after this transfer
-    missing: tuple[str, ...] = ()  # INVALID_ACCOUNT: the accounts that did not exist then
-    # The id was recorded before, at `time_ns`, and nothing moved now. Not compared: the answer to a retry equals the first answer.
+    reversed: int = 0  # how much of it had been paid back when `get_transfer_status` answered
+    reversals: tuple[str, ...] = ()  # the ids of the transfers that paid it back
+    balance: int | None = None  # in the history of one account, its balance after this transfer
+    missing: tuple[str, ...] = ()  # with INVALID_ACCOUNT, the accounts that did not exist then
+    # The id was recorded before, at `time_ns`, and nothing moved now. Comparisons ignore this field, so the answer to a
+    # retry equals the first answer.
     repeated: bool = attrs.field(default=False, eq=False)
 
     @property
     def ok(self) -> bool:
-        """Whether the money moved. If not, `error` says why: after `OutcomeUnknown` it may have moved nevertheless."""
+        """Whether the money is known to have moved. If not, `error` says why. After `OutcomeUnknown` it may have."""
         return self.status is TransferStatus.COMMITTED_OK
 
     def to_dict(self) -> Json:
-        """For JSON; see the module. `error` is that of `BankError.to_dict`."""
+        """Return the fields ready for JSON. `error` has the shape of `BankError.to_dict`."""
         return _known(
             {
                 "tx_id": self.tx_id,
@@ -191,7 +200,10 @@ class _OpenTransfer(Transfer):
 
 
 def new_transfer(*fields: Any, **named: Any) -> Transfer:
-    """Make a transfer in a third of the time. attrs sets each field of a frozen class in a call of its own, and a batch has thousands."""
+    """Make a `Transfer` in a third of the usual time.
+
+    attrs sets each field of a frozen class with a call of its own, and a batch has thousands of transfers.
+    """
     transfer: Transfer = _OpenTransfer(*fields, **named)
     transfer.__class__ = Transfer
     return transfer
@@ -200,10 +212,11 @@ def new_transfer(*fields: Any, **named: Any) -> Transfer:
 @_result
 @attrs.frozen
 class Change:
-    """What changed the bank: an account that was opened, or a transfer that was decided, also one that was refused.
+    """One change of the bank: an account that was opened, or a transfer that was decided, even if it was refused.
 
-    `position` is right behind it: a watch that begins `after` it goes on with the next change. Positions mean the same on every node, for ever.
-    Store all of it, as text: it ends with letters that make another bank refuse it (docs/history.md).
+    `position` is the place right after this change, so a watch that begins `after` it continues with the next one. A
+    position means the same on every node, forever. Store all of it, as text: it ends with letters that make another
+    bank refuse it (docs/history.md).
     """
 
     position: str
@@ -212,15 +225,16 @@ class Change:
 
     @property
     def index(self) -> int:
-        """The log index that made the change."""
+        """The index of the log entry that made the change."""
         return self.transfer.index if self.transfer else self.account.created_index if self.account else 0
 
     @property
     def time_ns(self) -> int:
+        """The time of the change, in nanoseconds since 1970 UTC."""
         return self.transfer.time_ns if self.transfer else self.account.created_ns if self.account else 0
 
     def to_dict(self) -> Json:
-        """For JSON; see the module."""
+        """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
         return _known(
             {
                 "position": self.position,
@@ -233,23 +247,24 @@ class Change:
 @_result
 @attrs.frozen
 class TransferRequest:
-    """One intended transfer. Without a `tx_id` the client makes one and keeps it over every retry."""
+    """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry."""
 
     source: str
     target: str
     amount: int
     tx_id: str | None = None
     memo: str = ""  # at most 256 bytes of UTF-8 without control characters
-    reference: str = ""  # the same, at most 128 bytes
-    reverses: str = ""  # the id of the transfer whose money this one returns; `source` is its target
+    reference: str = ""  # at most 128 bytes of UTF-8 without control characters
+    reverses: str = ""  # the id of the transfer that this one pays back; its target is our `source`
 
 
 @_result
 @attrs.frozen
 class AccountsPage:
-    """Accounts in byte order of their ids; `more` says that another page follows, whose `after` is `next_after`.
+    """A page of accounts, in byte order of their ids.
 
-    A page that was asked for with `at_index` may be short, or even empty, although others follow.
+    If `more` is true, another page follows: pass `next_after` as its `after`. A page that was requested with `at_index`
+    may be short, or even empty, although others follow.
     """
 
     accounts: tuple[Account, ...]
@@ -259,7 +274,7 @@ class AccountsPage:
     next_after: str = attrs.field(default="", eq=False)
 
     def to_dict(self) -> Json:
-        """For JSON; see the module."""
+        """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
         accounts = [account.to_dict() for account in self.accounts]
         page = {"accounts": accounts, "more": self.more, "index": str(self.index), "age_ms": str(self.age_ms)}
         return _known({**page, "next_after": self.next_after or None})
@@ -268,10 +283,12 @@ class AccountsPage:
 @_result
 @attrs.frozen
 class TransfersPage:
-    """Recorded transfers as of `index`. A page may be empty: others follow as long as there is a `next_page_token`.
+    """A page of recorded transfers, as of the log index `index`.
 
-    `balance` is what the account held where the first page begins: before its first transfer if the oldest come first, otherwise after it.
-    It is None on later pages, without an account, and if the account was not open yet.
+    Other pages follow as long as there is a `next_page_token`, even if this one is empty.
+
+    `balance` is the account's balance where the first page begins: before its first transfer if the oldest come first,
+    and otherwise after it. It is None on later pages, if no account was named, and if the account was not open yet.
     """
 
     transfers: tuple[Transfer, ...]
@@ -281,7 +298,7 @@ class TransfersPage:
     balance: int | None = None
 
     def to_dict(self) -> Json:
-        """For JSON; see the module."""
+        """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
         return _known(
             {
                 "transfers": [transfer.to_dict() for transfer in self.transfers],
@@ -296,9 +313,10 @@ class TransfersPage:
 @_result
 @attrs.frozen
 class ChangesPage:
-    """Changes in log order. `position` is behind the last one, or, if there are no more yet, behind all that was looked at.
+    """A page of changes, in log order.
 
-    With `more` the next page can be read at once. This one may be empty nevertheless.
+    The next page begins after `position`. That is the position of the last change or, if there are no more yet, the end
+    of what the node has looked at. If `more` is true, the next page can be read at once, even if this one is empty.
     """
 
     changes: tuple[Change, ...]
@@ -308,7 +326,7 @@ class ChangesPage:
     age_ms: int
 
     def to_dict(self) -> Json:
-        """For JSON; see the module."""
+        """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
         return {
             "changes": [change.to_dict() for change in self.changes],
             "position": self.position,

@@ -1,7 +1,7 @@
-"""What each call sends and how its answer reads: the one place where calls become bytes.
+"""Build each call: the bytes of its request, and the function that decodes its answer.
 
-Nothing is sent from here. A request that is wrong whatever the ledger holds is refused here,
-by the ledger's own rules, before it costs a round trip.
+Nothing is sent from here. A request that is wrong whatever the ledger holds is refused here, by the ledger's own rules,
+before it costs a round trip.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -112,7 +112,7 @@ def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
 
 
 def list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> Call[AccountsPage]:
-    """An older node ignores `at_index`. Its page is right nevertheless if it has applied exactly that index."""
+    """Build the call. An older node ignores `at_index`, so its page is accepted only if it has exactly that index."""
     after, limit = text("after", after), whole("limit", limit)
     _raise_if(validate_account_id(after, system_allowed=True) if after else None)
     _raise_if(_judge_limit(limit))
@@ -130,7 +130,7 @@ def list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
-    """`conditions` has what the caller gave, except for the times, which are nanoseconds already."""
+    """Build the call. `conditions` holds the caller's unchecked values, except that times are nanoseconds already."""
     account = None if conditions.account is None else AccountId(text("account", conditions.account))
     query = attrs.evolve(
         conditions,
@@ -156,7 +156,7 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
 def list_changes(
     account: str | None, after: str | int | None, limit: int, wait_s: float, mode: ReadMode
 ) -> Call[ChangesPage]:
-    """`after` None: from now on. `wait_s`: how long the node waits for a change if there is none yet."""
+    """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     account = None if account is None else text("account", account)
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
@@ -200,7 +200,7 @@ def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: obj
 
 
 def reversal_row(original: Transfer, amount: int, tx_id: str, **given: object) -> TransferRow:
-    """A transfer that returns `amount` of another one. Raises InvalidReversal: there is nothing to return."""
+    """Return a transfer that pays back `amount` of `original`. Raises InvalidReversal if nothing is left of it."""
     if original.status is not TransferStatus.COMMITTED_OK or (amount == 0 and original.reversed == original.amount):
         moved = "was reversed already" if original.reversed else "moved no money"
         ids = {"reverses": original.tx_id, "available": "0", "needed": str(amount)}
@@ -222,7 +222,7 @@ def reversal_error(original: Transfer, error: BankError) -> BankError:
 def batches(
     transfers: Iterable[TransferRequest], batch_size: int, make_ids: Callable[[int], list[str]]
 ) -> Iterable[TransferBatch]:
-    """Transfers cut into checked batches: all of them for a sequence, else each when it is asked for."""
+    """Cut transfers into validated batches. A sequence is validated at once, and an iterator batch by batch."""
     batch_size = whole("batch_size", batch_size)
     if not 1 <= batch_size <= BATCH_TRANSFERS_MAX:
         raise ValueError(f"batch_size must be 1 to {BATCH_TRANSFERS_MAX}, not {batch_size}")
@@ -255,16 +255,22 @@ def _batches(
 
 
 def _judge_size(columns: SubmitTransfers) -> Refusal | None:
-    """Only optional texts can make a valid batch larger than a request may be."""
+    """Refuse a batch that is too large for a request. Only optional values can make a valid batch that large."""
     size = len(codec.encode_submit_transfers(*columns.columns)) if columns.optional else 0
     if size <= REQUEST_BYTES_MAX:
         return None
-    message = f"a request has at most {REQUEST_BYTES_MAX} bytes, and {len(columns)} transfers with these texts take {size}: use a smaller batch_size"
+    message = (
+        f"a request has at most {REQUEST_BYTES_MAX} bytes, and {len(columns)} transfers with these texts take {size}: "
+        "use a smaller batch_size"
+    )
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
 def _check_kind(rows: list[TransferRequest], first_row: int) -> None:
-    """Another class with the same fields will do. It may lack those that 0.1.0 did not have, such as `memo`."""
+    """Raise TypeError for a row that is not like a `TransferRequest`.
+
+    Another class with the same fields will do. It may lack those that 0.1.0 did not have, such as `memo`.
+    """
     if {TransferRequest}.issuperset(map(type, rows)):
         return
     for row, request in enumerate(rows, first_row):
@@ -285,31 +291,31 @@ def digest(index: int) -> Call[DigestReport]:
 
 
 def transfer_leader(target: str | None) -> Call[LeadershipMoved]:
-    """Not sent twice: a second one could move a leadership that had just arrived."""
+    """Build the call. It is never sent twice, since a second one could move a leadership that had just arrived."""
     body = codec.encode_transfer_leadership(NodeId(target) if target else None)
     return Call(Method.TRANSFER_LEADERSHIP, body, codec.decode_transfer_leadership, write=True, resend=False)
 
 
 def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> Call[MembershipReport]:
-    """Not a write: the second call continues what the first one began."""
+    """Build the call. It does not count as a write, because a second call continues what the first one began."""
     body = codec.encode_change(add, remove, is_dry=is_dry)
     return Call(Method.CHANGE_MEMBERS, body, codec.decode_membership_report)
 
 
 def upgrade() -> Call[ClusterVersion]:
-    """Not a write: the second call waits for the same upgrade."""
+    """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
     return Call(Method.UPGRADE_CLUSTER, codec.encode_upgrade(), codec.decode_cluster_version, features=Feature.UPGRADE)
 
 
 def trigger_snapshot(at_least: int) -> Call[SnapshotTaken]:
-    """Not a write: a second call gets the snapshot that the first one made."""
+    """Build the call. It does not count as a write, because a second call gets the snapshot of the first."""
     index = LogIndex(at_least)
     decode = partial(codec.decode_snapshot_taken, at_least=index)
     return Call(Method.TRIGGER_SNAPSHOT, codec.encode_snapshot_trigger(index), decode)
 
 
 def read_snapshot(snapshot: SnapshotTaken, offset: int) -> Call[SnapshotPart]:
-    """A part of exactly that file: another snapshot of the same index is refused as not found."""
+    """Build the call for a part of exactly this file. Another snapshot of the same index counts as not found."""
 
     def decode(body: bytes) -> SnapshotPart:
         part = codec.decode_snapshot_part(body, snapshot.index, snapshot.term, offset)
@@ -336,7 +342,10 @@ def _change(change: codec.ReadChange) -> Change:
 
 
 def past_balance(account: str, page: TransfersPage, index: int | None, mode: ReadMode) -> Balance:
-    """The balance that a history with its newest transfers first begins with. `index`: the last log index that counts."""
+    """Return the balance at which a history begins that has its newest transfers first.
+
+    `index` is the last log index that counts, if the caller gave one.
+    """
     if index is not None and page.index < index:
         message = f"the log has reached index {page.index}, and the balance after index {index} was asked for"
         raise to_error(Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(page.index)}))

@@ -1,11 +1,11 @@
-"""Send single transfers of many callers together.
+"""Send the single transfers of many callers together.
 
-The first one is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers wait, and then travel in
-one request: the busier the callers, the larger the batches, with no timer and no added wait for a lone caller (the idea of Nagle, RFC 896,
-one layer up).
+The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers
+wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
+and a lone caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
 
-Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row. So
-after a refusal that the rows might not get alone, they are sent again apart (`rows_after`, `split`).
+Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
+So after a refusal that the rows might not get alone, they are sent again separately (`rows_after`, `split`).
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
 
 class Coalescer:
-    """Rows that wait to be sent, and the number of requests with such rows that are in progress."""
+    """The rows that wait to be sent, and a count of the shared requests in progress."""
 
     def __init__(self) -> None:
         self.rows: list[TransferRow] = []
@@ -39,7 +39,7 @@ class Coalescer:
         return bool(self.rows) and self._under_way < GATHERED_IN_PROGRESS_MAX
 
     def take(self) -> tuple[Request | None, list[tuple[TransferRow, Refusal]]]:
-        """The next request, and the invalid rows with their refusals, which are not sent."""
+        """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
         if len(self.rows) == 1 and (call := lone_call(self.rows[0])) is not None:
             rows, self.rows = self.rows, []
             return self._request(call, rows), []
@@ -89,7 +89,7 @@ class Coalescer:
         return rows
 
     def ended(self) -> None:
-        """A request was answered or given up."""
+        """Record that a shared request was answered or given up."""
         assert self._under_way > 0, "a request ended that was not in progress"
         self._under_way -= 1
 
@@ -107,11 +107,11 @@ def rows_after(refusal: Refusal, request: Request) -> int | None:
 
 
 def _without_finished(rows: Sequence[TransferRow]) -> tuple[Sequence[TransferRow], Call[list[Transfer]]]:
-    """The rows whose callers still wait, and the call for them alone."""
+    """Return the rows whose callers still wait, and a call for only these."""
     rows = [row for row in rows if not row.done]
     return rows, batch_of(rows).call()
 
 
 def _validate_row(row: TransferRow) -> Refusal | None:
-    """Why this row cannot be sent; one bad row must not spoil the request that it would travel in."""
+    """Return why this row cannot be sent, or None. One bad row must not spoil the request of the others."""
     return validate_transfers(batch_of([row]).command)

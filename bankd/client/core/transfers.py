@@ -1,7 +1,7 @@
-"""Transfers as rows and as columns: how rows are batched, sent, and given their outcomes.
+"""Batch transfers, send the batches, and give each transfer its outcome.
 
-A recorded refusal is a result here, with the exception that a caller may raise in its `error`. Only what kept the answer away makes
-a whole request fail.
+A refusal that the ledger recorded is a result here, and its `error` is the exception that a caller may raise. A whole
+request fails only if it gets no such answer.
 """
 
 from collections import deque
@@ -38,7 +38,7 @@ from bankd.wire.refusal_codec import to_error
 
 BATCHES_AHEAD_MAX: Final = 8  # requests of one transfer_many in progress
 
-# Of a row, in the order of the columns of SubmitTransfers.
+# The fields of a row, in the order of the columns of SubmitTransfers.
 _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN
@@ -53,7 +53,7 @@ _REFUSED: Final = {
 
 @attrs.define(eq=False)
 class TransferRow(Pending[Transfer]):
-    """One transfer of one caller, to be sent together with others; its id is the `idempotency_key`."""
+    """One transfer of one caller, which may be sent together with others. Its id is the `idempotency_key`."""
 
     source: str = ""
     target: str = ""
@@ -69,7 +69,7 @@ class TransferBatch:
     command: SubmitTransfers
 
     def call(self) -> Call[list[Transfer]]:
-        """One result per row."""
+        """Return the call for this batch. Its result is a list with one transfer for each row."""
         body = encode_submit_transfers(*self.command.columns)
         features = needed_features(self.command)
         return Call(
@@ -77,14 +77,14 @@ class TransferBatch:
         )
 
     def decode_again(self, body: bytes) -> list[Transfer]:
-        """The same if the answer to an earlier try was lost. What was recorded before may be the work of that try, so no result says `repeated`."""
+        """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
         return self.decode(without_repeats(body))
 
     def decode(self, body: bytes) -> list[Transfer]:
         return self.read(decode_submit_transfers(body, len(self.command)))
 
     def read(self, done: TransfersDone) -> list[Transfer]:
-        """Make each row's result: first as if all took effect in this entry, then again for the rows that did not."""
+        """Return each row's result. All are made as successes of this log entry, and the exceptions are corrected."""
         outcomes, details = done.outcomes, done.details
         results = self._results(_OK, done.index, done.time_ns)
         if details or outcomes.count(_OK) < len(outcomes):
@@ -94,14 +94,14 @@ class TransferBatch:
         return results
 
     def results(self, pending: Pending[list[Transfer]]) -> list[Transfer]:
-        """The rows' results, once the request is done."""
+        """Return the results of the rows, once the request is done."""
         try:
             return pending.take()
         except BankError as error:
             return self.failed(error)
 
     def failed(self, error: BankError) -> list[Transfer]:
-        """Make the results of rows that got no answer, all for the same cause. An unknown outcome names the row's own id."""
+        """Return the results of rows that all failed with `error`. Each OutcomeUnknown names its own row's id."""
         if isinstance(error, OutcomeUnknown):
             why = error.refusal.message
             return [attrs.evolve(row, error=outcome_unknown(row.tx_id, why)) for row in self._results(_UNKNOWN, 0, 0)]
@@ -134,15 +134,15 @@ def columns_of(
 
 
 def batch_of(rows: Sequence[TransferRow]) -> TransferBatch:
-    """Rows of many callers as one batch."""
+    """Return the rows of many callers as one batch."""
     return TransferBatch(columns_of(*zip(*map(_FIELDS, rows), strict=True)))
 
 
 def result_of(row: TransferRow) -> Transfer:
-    """What a caller gets for its transfer, once that is done.
+    """Return the result of a row that is done.
 
     Raises:
-      InvalidArgument: it was not sent.
+      InvalidArgument: the row is invalid, and was not sent.
     """
     if row.result is not None:
         return row.result
@@ -154,7 +154,7 @@ def result_of(row: TransferRow) -> Transfer:
 
 
 class Sender(Protocol):
-    """What a driver does with requests."""
+    """The methods of a driver that `send_batches` needs."""
 
     def submit(self, call: Call[list[Transfer]], timeout_s: float) -> Pending[list[Transfer]]: ...
 
@@ -169,7 +169,7 @@ class Sender(Protocol):
 async def send_batches(sender: Sender, batches: Iterable[TransferBatch], limits_s: Iterator[float]) -> list[Transfer]:
     """Send batches, BATCHES_AHEAD_MAX of them at a time, and return the results of their rows in order.
 
-    Each batch has its time (the next of `limits_s`) from the moment at which it is drawn from `batches`.
+    Each batch takes its timeout from `limits_s`. The timeout starts when the batch is drawn from `batches`.
     """
     results: list[Transfer] = []
     under_way: deque[tuple[TransferBatch, Pending[list[Transfer]]]] = deque()
@@ -231,7 +231,7 @@ def _decode_again(row: TransferRow, body: bytes) -> list[Transfer]:
 
 
 def _own_result(transfer: Transfer, outcome: int, detail: RowDetail | None) -> Transfer:
-    """Put into a row's result what the answer says of this row alone."""
+    """Return a row's result, corrected by what the answer says about this row."""
     status = _UNKNOWN if outcome in (ROW_ID_CONFLICT, ROW_MALFORMED) else TransferStatus(outcome)
     detail = detail or RowDetail(LogIndex(transfer.index), TimeNs(transfer.time_ns))
     transfer = attrs.evolve(
@@ -280,7 +280,7 @@ def _recorded_refusal(transfer: Transfer) -> Refusal:
 
 
 def _refusal_message(transfer: Transfer) -> str:
-    """In the past: a refusal is recorded, and answered again whatever the accounts hold by then."""
+    """Word a refusal in the past tense, since a retry gets the recorded one whatever the accounts hold by then."""
     match transfer.status:
         case TransferStatus.COMMITTED_INSUFFICIENT_FUNDS:
             return f"{transfer.source} had {transfer.available}, {transfer.amount} needed (minor units)"
@@ -293,6 +293,9 @@ def _refusal_message(transfer: Transfer) -> str:
                 f"{REVERSALS_MAX} reversals, it moved no money between these accounts, or it is a reversal itself)"
             )
         case TransferStatus.COMMITTED_INVALID_REVERSAL:
-            return f"{transfer.available} of transfer {transfer.reverses} was left to reverse, {transfer.amount} needed (minor units)"
+            return (
+                f"{transfer.available} of transfer {transfer.reverses} was left to reverse, "
+                f"{transfer.amount} needed (minor units)"
+            )
         case _:
             return f"a balance of {transfer.source} or {transfer.target} would have left its range"
