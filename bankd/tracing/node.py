@@ -26,7 +26,6 @@ from bankd.core.replica.events import Event, Persisted, Received
 from bankd.errors import Code, Refusal
 from bankd.tracing.spans import attributes_of, decode_trace, encode_trace, make_tracer, name_of, set_outcome
 from bankd.types import LogIndex, NodeId
-from bankd.wire.frames import Frame
 
 STORES_KEPT: Final = 256  # for each node, under way and done; a call asks for its own as soon as its entry is applied
 
@@ -122,48 +121,31 @@ Note = Callable[[object], None]  # takes the answer to one call
 
 
 class NodeSpans:
-    """What the connections of a node share."""
+    """The spans of the calls of one node."""
 
     def __init__(self, node_id: NodeId) -> None:
-        self.tracer = make_tracer()
-        self.node_id = node_id
-        self.log = LogSpans(self.tracer, node_id)
+        self._tracer = make_tracer()
+        self._node_id = node_id
+        self.log = LogSpans(self._tracer, node_id)
 
-    def of_connection(self) -> "ConnectionSpans":
-        return ConnectionSpans(self)
+    def follow(self, method: int, trace: bytes, note: Note | None) -> tuple[Note | None, bytes]:
+        """Begin the span of a call that came with a trace.
 
-
-class ConnectionSpans:
-    """The spans of the calls of one connection."""
-
-    def __init__(self, node: NodeSpans) -> None:
-        self.trace = b""  # of the call that was followed last: goes with it to the leader
-        self._node = node
-        self._received: Frame | None = None  # the last TRACE frame: it is for the request with the same call id
-
-    def receive(self, frame: Frame) -> None:
-        self._received = frame
-
-    def follow(self, request: Frame, note: Note | None) -> Note | None:
-        """Begin the span of a call, if it has a trace. Return what takes the answer: it ends the span,
-        and calls `note`.
+        Return the function that takes the answer, which calls `note` and ends the span, and the trace that goes with
+        the call if it is forwarded.
 
         Raises:
-          ProtocolError: what came as a trace is none.
+          ProtocolError: the trace is malformed.
         """
-        self.trace = b""
-        if self._received is None or self._received.call_id != request.call_id:
-            return note
-        decoded = decode_trace(self._received.body)
+        decoded = decode_trace(trace)
         if decoded is None:
-            return note
+            return note, b""
         parent, links = decoded
-        attributes = attributes_of(request.method) | {NODE_ID: self._node.node_id}
-        span = self._node.tracer.start_span(name_of(request.method), parent, SpanKind.SERVER, attributes, links)
+        attributes = attributes_of(method) | {NODE_ID: self._node_id}
+        span = self._tracer.start_span(name_of(method), parent, SpanKind.SERVER, attributes, links)
         if not span.is_recording():
-            return note
-        self.trace = encode_trace(span)
-        return partial(self._answered, span, time_ns(), note)
+            return note, b""
+        return partial(self._answered, span, time_ns(), note), encode_trace(span)
 
     def _answered(self, span: Span, began_ns: int, note: Note | None, answer: object) -> None:
         if note is not None:
@@ -174,5 +156,5 @@ class ConnectionSpans:
             set_outcome(span, Code.OK, "", is_server=True)
         if isinstance(answer, AccountCreated | TransfersDone):
             span.set_attribute(LOG_INDEX, answer.index)
-            self._node.log.add_call(set_span_in_context(span, Context()), answer.index, began_ns)
+            self.log.add_call(set_span_in_context(span, Context()), answer.index, began_ns)
         span.end()

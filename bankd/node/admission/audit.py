@@ -52,9 +52,9 @@ class AuditTrail:
         self._refused = refused
         self._last = ""
 
-    def follow(self, frame: Frame) -> Note:
+    def follow(self, method: int, body: bytes) -> Note:
         """Return the function that logs a call, given its answer."""
-        return partial(self._answered, Method(frame.method).name.lower(), *_describe(frame))
+        return partial(self._answered, Method(method).name.lower(), *_describe(method, body))
 
     def _answered(self, call: str, what: str, continues: bool, answer: object) -> None:
         result = answer.reason if isinstance(answer, Refusal) else "OK"
@@ -71,11 +71,11 @@ def forwarded_answer(frame: Frame) -> object:
     return decode_refusal(frame.body) if frame.kind is FrameKind.ERROR else frame
 
 
-def _describe(frame: Frame) -> tuple[str, bool]:
+def _describe(method: int, body: bytes) -> tuple[str, bool]:
     """Return what a call asks for, and whether it may continue the call before it."""
-    if len(frame.body) > DECODED_BYTES_MAX:
-        return f"a request of {len(frame.body)} bytes", False
-    match decode_request(frame.method, frame.body):
+    if len(body) > DECODED_BYTES_MAX:
+        return f"a request of {len(body)} bytes", False
+    match decode_request(method, body):
         case ChangeMembers(add, remove, is_dry):
             changes = [f"add {one.node_id}{' as a learner' if one.is_learner else ''}" for one in add]
             changes += [f"remove {node_id}" for node_id in sorted(remove)]

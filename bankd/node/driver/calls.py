@@ -11,7 +11,7 @@ from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import Note
-from bankd.node.io.sender import FrameSender
+from bankd.node.io.replies import Replies
 from bankd.types import frozen
 from bankd.wire.requests import Read, ReadSnapshot, Request, Write
 from bankd.wire.snapshot_codec import PART_BYTES_MAX
@@ -29,7 +29,7 @@ WRITE_SHRINKS: Final = 16
 class PendingCall:
     """One call that waits: where its answer goes, what was asked, and the estimated size of the answer."""
 
-    sender: FrameSender
+    replies: Replies
     call_id: int
     method: int
     request: Request

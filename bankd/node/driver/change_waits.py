@@ -83,7 +83,7 @@ class ChangeWaits:
             self._end(lambda wait: not isinstance(wait.mode, Stale | AtLeast))
         if now_ns >= self._callers_check_ns:
             self._callers_check_ns = now_ns + CALLERS_CHECK_NS
-            self._end(lambda wait: wait.call.sender.closed or wait.call.check_rights() is not None)
+            self._end(lambda wait: wait.call.replies.closed or wait.call.check_rights() is not None)
         changed = ledger.accounts_changed_since(self._next_index)
         self._next_index = LogIndex(ledger.applied_index + 1)
         if changed is None:

@@ -28,7 +28,7 @@ from bankd.core.raft.ready import (
 )
 from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
-from bankd.core.replica.effects import Effects, ReadDone, ReplicaEvent, Reply, Result
+from bankd.core.replica.effects import Effects, ReplicaEvent, Reply, Result
 from bankd.core.replica.events import (
     Call,
     Calls,
@@ -53,7 +53,7 @@ from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment
 from bankd.node.io.pool import CHECK_INTERVAL_S, UNANSWERED_PINGS_MAX, Connections
 from bankd.node.io.receiver import Receiver
-from bankd.node.io.sender import FrameSender
+from bankd.node.io.replies import Replies
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.data_loss import KnownPeers, end_refill
 from bankd.node.peers.links import PeerLink
@@ -67,15 +67,12 @@ from bankd.status import MeshStatus, NodeStatus, SecurityStatus, SnapshotPart
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import is_on
 from bankd.types import NodeId, Report
-from bankd.wire.frames import RESPONSE, FrameKind
 from bankd.wire.hello import Feature, Hello, PeerRole, features_of
 from bankd.wire.methods import WRITES
-from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import Read, ReadSnapshot
-from bankd.wire.responses import encode_response
 
 if TYPE_CHECKING:
-    from bankd.tracing.node import ConnectionSpans, NodeSpans  # OpenTelemetry is loaded only while tracing is on
+    from bankd.tracing.node import NodeSpans  # OpenTelemetry is loaded only while tracing is on
 
 SHUTTING_DOWN: Final = Refusal(
     Code.UNAVAILABLE, "SHUTTING_DOWN", "this node is shutting down; nothing was written", retryable=True
@@ -188,9 +185,6 @@ class Node:
         """Return the places for calls that this node answers itself. Writes take none from reads (K13)."""
         return self._write_places if method in WRITES else self._read_places
 
-    def spans_of_connection(self) -> "ConnectionSpans | None":
-        return None if self.spans is None else self.spans.of_connection()
-
     def submit(self, messages: list[Event], calls: Sequence[Call]) -> None:
         """Submit messages of peers, calls, or both to the loop. The list `messages` is changed."""
         if calls:
@@ -237,7 +231,7 @@ class Node:
         def answer(result: SnapshotPart | Refusal) -> None:
             self.calls_under_way -= 1
             self.answer(call, result)
-            call.sender.flush()
+            call.replies.flush()
 
         self.calls_under_way += 1
         if not self.snapshot_manager.read(asked, answer):
@@ -260,50 +254,45 @@ class Node:
 
     def reply(self, replies: Sequence[Reply]) -> None:
         self.calls_under_way -= len(replies)
-        reached: dict[FrameSender, None] = {}
+        reached: dict[Replies, None] = {}
         for call, result in replies:
             if isinstance(call, PendingCall):
                 self.answer(call, result)
-                reached[call.sender] = None
+                reached[call.replies] = None
             elif isinstance(call, ChangeWait):
                 if not self._change_waits.hold(call, result, monotonic_ns()):
                     self.answer(call.call, result)
-                    reached[call.call.sender] = None
+                    reached[call.call.replies] = None
             else:
                 assert isinstance(call, InternalCall), f"an answer for {call!r}"
                 call.answer(result)
-        for sender in reached:
-            sender.flush()
+        for outbox in reached:
+            outbox.flush()
 
     def answer(self, call: PendingCall, result: Result | NodeStatus | MeshStatus | SnapshotPart) -> None:
-        """Put one answer into its connection's outbox, for the next flush."""
+        """Queue one answer in its caller's `Replies`, for the next flush."""
         is_write = call.method in WRITES
-        call.sender.end_expected_answer(call.answer_bytes, is_write)
-        self.places_for(call.method).give_back(call.sender.caller)
+        call.replies.end_expected_answer(call.answer_bytes, is_write)
+        self.places_for(call.method).give_back(call.replies.caller)
         if is_write:
-            call.sender.writes_stall &= isinstance(result, Refusal)
-        body: bytes | Refusal
+            call.replies.writes_stall &= isinstance(result, Refusal)
+        refusal: Refusal | None
         if call.rights is not None and (denied := call.check_rights()) is not None:
-            body = attrs.evolve(denied, leader_id=self.replica.raft.leader_id or "")
+            refusal = attrs.evolve(denied, leader_id=self.replica.raft.leader_id or "")
         elif isinstance(result, Refusal):
-            body = result
-        elif isinstance(result, ReadDone):
-            answer, index, age_ms = result.answer, result.index, result.age_ms
-            body = encode_response(call.method, call.request, answer, index=index, age_ms=age_ms)
+            refusal = result
         else:
-            body = encode_response(call.method, call.request, result)
+            refusal = call.replies.push_result(call.method, call.call_id, call.request, result)
         if call.note is not None:
-            call.note(body if isinstance(body, Refusal) else result)
-        if isinstance(body, Refusal):
-            self.refuse(call.sender, call.call_id, call.method, body)
-        else:
+            call.note(refusal or result)
+        if refusal is None:
             self.counters.answered[call.method] += 1
-            call.sender.push_answer(RESPONSE, call.method, call.call_id, body)
+        else:
+            self.refuse(call.replies, call.call_id, call.method, refusal)
 
-    def refuse(self, sender: FrameSender, call_id: int, method: int, refusal: Refusal) -> None:
+    def refuse(self, replies: Replies, call_id: int, method: int, refusal: Refusal) -> None:
         self.counters.count_refusal(method, refusal.reason)
-        body = encode_refusal(self.book.with_address(refusal))
-        sender.push_answer(FrameKind.ERROR, method, call_id, body)
+        replies.push_refusal(method, call_id, self.book.with_address(refusal))
 
     def observe(self, events: Sequence[ReplicaEvent]) -> None:
         for event in events:

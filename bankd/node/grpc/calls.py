@@ -34,7 +34,7 @@ from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
 from bankd.node.grpc.call import Call, late_error
-from bankd.node.grpc.connection import CallerConnection, NodeAnswer
+from bankd.node.grpc.caller import Caller, NodeAnswer
 from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
@@ -59,7 +59,7 @@ class NodeCalls:
         self._health = health
         self._together = together
         self._node: Node | None = None
-        self._callers: dict[tuple[str, str, bool], CallerConnection] = {}
+        self._callers: dict[tuple[str, str, bool], Caller] = {}
         self._calls: dict[int, Call] = {}  # by number
         self._last_number = 0
         self._make_id = IdSource(urandom, time_ns).make
@@ -68,7 +68,7 @@ class NodeCalls:
         self._wake_s = inf
         self._lost_leader = False  # and no write was answered since
         self._groups = WriteGroups()
-        self._unbundled: defaultdict[CallerConnection, list[Call]] = defaultdict(list)  # since the last flush
+        self._unbundled: defaultdict[Caller, list[Call]] = defaultdict(list)  # since the last flush
         self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
         self._is_answering = False
@@ -209,7 +209,7 @@ class NodeCalls:
                 if call.number in self._calls:  # otherwise it has ended meanwhile
                     self._attempt(_send_on, call, caller)
 
-    def _bundle(self, caller: CallerConnection, tried: Sequence[Call]) -> list[Call]:
+    def _bundle(self, caller: Caller, tried: Sequence[Call]) -> list[Call]:
         """Send as many as possible in bundles, and return the others."""
         waiting = [call for call in tried if call.number in self._calls]
         alone: list[Call] = []
@@ -235,7 +235,7 @@ class NodeCalls:
                     call.lose_try()
                     self._refused(call, STARTING, self._clock())
 
-    def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> CallerConnection | None:
+    def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> Caller | None:
         """Return None for an unknown token. Anyone can make up many of them, so nothing is kept for these.
 
         Writes have a connection of their own: a node takes none on a connection whose reads wait for long answers.
@@ -244,8 +244,8 @@ class NodeCalls:
         if token and rights is not None and rights() is None:
             return None
         if len(self._callers) >= CALLERS_MAX:
-            self._callers = {key: caller for key, caller in self._callers.items() if caller.sender.busy}
-        caller = CallerConnection(node, name or host, rights, self._take, self._bundled_balances)
+            self._callers = {key: caller for key, caller in self._callers.items() if caller.replies.busy}
+        caller = Caller(node, name or host, rights, self._take, self._bundled_balances)
         self._callers[token, host, writes] = caller
         return caller
 
@@ -361,7 +361,7 @@ class _Slice:
         return trio.current_time() < self.now_s + SLICE_S
 
 
-def _send_on(call: Call, caller: CallerConnection) -> None:
+def _send_on(call: Call, caller: Caller) -> None:
     caller.send(call)
 
 

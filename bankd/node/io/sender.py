@@ -21,11 +21,14 @@ from typing import Final
 
 import trio
 
+from bankd.errors import Refusal
+from bankd.node.io.replies import CallResult, Replies, encode_result
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import Transport
-from bankd.wire.frames import FrameKind, encode_frame
+from bankd.wire.frames import FLAG_HOPPED, RESPONSE, Frame, FrameKind, encode_frame
+from bankd.wire.refusal_codec import encode_refusal
+from bankd.wire.requests import Request
 
-CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
 # The size of one send by the task. A connection that reads that much between two checks is not stalled.
 PIECE_BYTES: Final = 64 * 1024
 UNCOUNTED_BYTES: Final = 16 * 1024  # smaller buffers are not counted, which keeps most pushes cheap
@@ -77,16 +80,10 @@ def no_limit() -> None:
     """The `on_growth` of a connection whose buffers are not counted."""
 
 
-class FrameSender:
+class FrameSender(Replies):
     def __init__(self, stream: Transport | TlsStream, *, bytes_max: int, caller: str = "") -> None:
-        """`caller` names who gets the answers, for the limits per caller (bankd/auth/limits.py)."""
-        self.caller = caller
+        super().__init__(caller)
         self.scope = trio.CancelScope()  # cancelling it closes the connection
-        self.closed = False
-        self.expected_bytes = 0  # estimated size of the answers still due
-        self.expected_write_bytes = 0  # the part of them that answers writes
-        self.forwarded_calls = 0  # calls that another node has not answered yet
-        self.writes_stall = False  # no write was answered for STALL_S (tasks/requests.py), and none since
         self.tls = stream.session if isinstance(stream, TlsStream) else None
         self.transport = stream.transport if isinstance(stream, TlsStream) else stream
         self.on_growth: Callable[[], None] = no_limit  # called when a buffer has grown and is not small
@@ -95,7 +92,6 @@ class FrameSender:
         self._sent_bytes = 0  # the sent part of the chunk that the task still holds
         self._frames: list[bytes] = []
         self._left_over = b""  # what a flush could not write, ready for the stream; it leaves before the frames
-        self._bytes = 0
         self._wake = AutoResetEvent()
         self._sending = False  # the task is in the middle of a chunk
         self._finishing = False
@@ -114,33 +110,6 @@ class FrameSender:
         """The memory that its frames take."""
         return self._bytes + self._sent_bytes
 
-    @property
-    def busy(self) -> bool:
-        """Whether anything still has to be sent or answered."""
-        return self._bytes + self.expected_bytes + self.forwarded_calls > 0
-
-    @property
-    def congested(self) -> bool:
-        """Whether no more requests should be taken in for now."""
-        return self._bytes + self.expected_bytes > CONGESTED_BYTES
-
-    @property
-    def congested_by_writes(self) -> bool:
-        """Whether it is `congested` only because of the writes that wait for an answer."""
-        return self.congested and self._bytes + self.expected_bytes - self.expected_write_bytes <= CONGESTED_BYTES
-
-    def expect_answer(self, size: int, is_write: bool) -> None:
-        """Count the estimated size of the answer to a call that this node has accepted."""
-        self.expected_bytes += size
-        if is_write:
-            self.expected_write_bytes += size
-
-    def end_expected_answer(self, size: int, is_write: bool) -> None:
-        """Undo `expect_answer`, because the call is answered."""
-        self.expected_bytes -= size
-        if is_write:
-            self.expected_write_bytes -= size
-
     def push(self, frame: bytes) -> bool:
         """Queue one frame for the next flush.
 
@@ -152,9 +121,19 @@ class FrameSender:
         self._bytes += len(frame)
         return self._bytes <= self._uncounted_bytes or self._relieve()
 
-    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
-        """Queue the answer to a call."""
-        self.push(encode_frame(kind, method, call_id, body, flags=flags))
+    def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
+        body = encode_result(method, request, result)
+        if isinstance(body, Refusal):
+            return body
+        self.push(encode_frame(RESPONSE, method, call_id, body))
+        return None
+
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
+        self.push(encode_frame(FrameKind.ERROR, method, call_id, encode_refusal(refusal)))
+
+    def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
+        """The flag that this adds tells the client that it may look for the leader itself."""
+        self.push(encode_frame(answer.kind, method, call_id, answer.body, flags=answer.flags | FLAG_HOPPED))
 
     def flush(self) -> None:
         """Send what is queued, now or as soon as the kernel has room. Never waits."""

@@ -5,17 +5,17 @@ from typing import Protocol
 from bankd.errors import Refusal
 from bankd.node.admission.audit import Note, forwarded_answer
 from bankd.types import frozen
-from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind
-from bankd.wire.refusal_codec import encode_refusal
+from bankd.wire.frames import Frame
 
 
 class Caller(Protocol):
-    """Receives the answer. It is the `FrameSender` of a connection, or this node itself (peer_status.py)."""
+    """Receives the answer. It is the `Replies` of a caller, or this node itself (peer_status.py)."""
 
     caller: str
     forwarded_calls: int
 
-    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None: ...
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None: ...
+    def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None: ...
     def flush(self) -> None: ...
 
 
@@ -29,15 +29,15 @@ class ForwardedCall:
     note: Note | None  # It gets the answer too, for the log.
 
     def pass_answer(self, answer: Frame) -> None:
-        """Queue the leader's answer for the next flush. Its flag tells the client that it may look for the leader."""
+        """Queue the leader's answer for the next flush."""
         self.reply_to.forwarded_calls -= 1
         if self.note is not None:
             self.note(forwarded_answer(answer))
-        self.reply_to.push_answer(answer.kind, self.method, self.call_id, answer.body, answer.flags | FLAG_HOPPED)
+        self.reply_to.push_forwarded(self.method, self.call_id, answer)
 
     def refuse(self, refusal: Refusal) -> None:
         self.reply_to.forwarded_calls -= 1
         if self.note is not None:
             self.note(refusal)
-        self.reply_to.push_answer(FrameKind.ERROR, self.method, self.call_id, encode_refusal(refusal))
+        self.reply_to.push_refusal(self.method, self.call_id, refusal)
         self.reply_to.flush()

@@ -4,7 +4,7 @@ from typing import Final
 
 import trio
 
-from bankd.errors import ProtocolError
+from bankd.errors import ProtocolError, Refusal
 from bankd.node.driver.node import Node
 from bankd.node.peers.links import PeerLink
 from bankd.status import NodeStatus
@@ -23,7 +23,10 @@ class ThisNode:
     caller = ""
     forwarded_calls = 0
 
-    def push_answer(self, kind: FrameKind, method: int, call_id: int, body: bytes, flags: int = 0) -> None:
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
+        pass
+
+    def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
         pass
 
     def flush(self) -> None:

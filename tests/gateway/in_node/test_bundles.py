@@ -1,5 +1,6 @@
 """gRPC calls that reach a node together share a request, and get the answers that each would get alone."""
 
+import attrs
 import pytest
 import trio
 
@@ -9,9 +10,11 @@ from bankd.auth.limits import Rates
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Refusal
 from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
+from bankd.node.peers.forwarding import ForwardedCall
 from bankd.pb import bank_pb2
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
+from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from tests.gateway.harness.calls import transfer_request
 from tests.gateway.in_node.callers import OPEN, balance_of, callers_of, callers_that_lose_their_leader
@@ -227,3 +230,25 @@ async def test_leader_that_is_cut_off_answers_no_linearizable_balance_of_a_bundl
         await trio.sleep(0.1)
         assert (codec.decode_get_balance(stale[0])[0], first, last) == (100, [], [])
         assert all(isinstance(answer, Refusal) for answer in await answers_to(world, [first, last]))
+
+
+@pytest.mark.parametrize(("kind", "calls"), [(FrameKind.ERROR, 1), (FrameKind.ERROR, 2), (FrameKind.RESPONSE, 2)])
+@in_world()
+async def test_transfers_whose_answer_from_the_leader_cannot_be_read_end_as_unknown(
+    world, monkeypatch, kind, calls
+):  # K11
+    await world.start()
+    await world.wait_leader()
+    async with callers_of(world, world.followers()[0]) as callers:
+        pass_answer = ForwardedCall.pass_answer
+
+        def pass_garbage(call, answer):
+            pass_answer(call, attrs.evolve(answer, kind=kind, body=b"\xff"))
+            callers.health.node.draining = True  # every later try is refused as not done
+
+        monkeypatch.setattr(ForwardedCall, "pass_answer", pass_garbage)
+        bodies = [pay(f"t{number}") for number in range(calls)]
+        answers = await answers_to(world, begin_together(callers, Method.TRANSFER, bodies, timeout_s=0.5))
+        assert [(one.reason, one.metadata["client_tx_id"]) for one in answers] == [
+            ("OUTCOME_UNKNOWN", f"t{number}") for number in range(calls)
+        ]

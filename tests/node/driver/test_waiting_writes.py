@@ -4,7 +4,7 @@ import trio
 
 from bankd.errors import Code
 from bankd.node.driver.calls import ANSWER_BYTES
-from bankd.node.io.sender import CONGESTED_BYTES
+from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.requests import STALL_S
 from bankd.types import AtLeast, Bounded, Linearizable, Stale
 from bankd.wire import client_codec as codec

@@ -6,7 +6,8 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from bankd.node.io.sender import CONGESTED_BYTES, AutoResetEvent, FrameSender
+from bankd.node.io.replies import CONGESTED_BYTES
+from bankd.node.io.sender import AutoResetEvent, FrameSender
 from bankd.node.io.tls_stream import TlsStream, do_now
 from bankd.node.io.transport import TcpTransport
 from bankd.tls.session import TlsSession

@@ -10,7 +10,7 @@ import trio
 from bankd.config.settings import ClusterSection, LimitsSection, ListenSection, NodeSection, RaftSection
 from bankd.demo.local_cluster import free_ports
 from bankd.node.io.environment import system_environment
-from bankd.node.io.sender import CONGESTED_BYTES
+from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.io.sockets import connect_tcp, is_refused
 from bankd.node.serve import serve
 from bankd.types import LINEARIZABLE

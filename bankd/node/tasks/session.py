@@ -1,0 +1,190 @@
+"""Admit the calls of one caller, and hand them to the node. Both protocols, framed and gRPC, enter the node here.
+
+A call comes in as an `IncomingCall`, and its answer goes to the caller's `Replies`. So the same rights, limits, audit
+log, traces and counters apply to both protocols. `Session.take` refuses a call, forwards it to the leader, or queues it
+in the node's receiver, which submits the calls of all sessions to the loop together.
+
+A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
+"""
+
+from typing import Final
+
+import attrs
+import trio
+
+from bankd.auth.limits import Places
+from bankd.auth.roles import ADMINISTRATIVE, Rights, Role, check_call
+from bankd.core.replica import refusals
+from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
+from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
+from bankd.errors import Refusal
+from bankd.node.admission.access import PresentRights
+from bankd.node.admission.audit import AuditTrail, Note
+from bankd.node.driver.calls import PendingCall, answer_bytes
+from bankd.node.driver.node import SHUTTING_DOWN, Node
+from bankd.node.driver.view import mesh_status, node_status
+from bankd.node.io.replies import Replies
+from bankd.types import NodeId, frozen
+from bankd.wire.frames import FLAG_HOPPED, REQUEST, Frame
+from bankd.wire.methods import WRITES
+from bankd.wire.requests import (
+    ChangeMembers,
+    GetDigest,
+    GetMembers,
+    GetNodeStatus,
+    Read,
+    ReadSnapshot,
+    Request,
+    TransferLeadership,
+    TriggerSnapshot,
+    UpgradeCluster,
+    Write,
+    decode_request,
+)
+
+DEADLINE_S_DEFAULT: Final = 60.0  # for a call that names no deadline; no call gets more
+
+
+@frozen
+class IncomingCall:
+    """One call as it arrives. Its answer names the same `call_id`."""
+
+    method: int
+    call_id: int
+    body: bytes
+    deadline_ms: int  # how long the caller waits; 0 if it does not say
+    trace: bytes | None = None  # the caller's trace context, if it has sent one
+    flags: int = 0  # those of its frame, which are forwarded with it
+
+
+@attrs.define(eq=False)
+class Session:
+    """One caller's way into the node.
+
+    `peer` is the node that forwards the calls, or None for a client. `rights` is None if calls are not checked.
+    """
+
+    _node: Node
+    replies: Replies
+    peer: NodeId | None = None
+    _rights: PresentRights | None = None
+    _audit: AuditTrail | None = None
+
+    @property
+    def has_rights(self) -> bool:
+        return self._rights is None or self._rights() is not None
+
+    def take(self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False) -> None:
+        """Handle a call that arrived at `now_s`. It gets exactly one answer, now or later.
+
+        `denied` is a reason to refuse it that the protocol has found. `is_counted` says that it was already counted
+        towards its caller's rate.
+
+        Raises:
+          ProtocolError: its trace is malformed.
+        """
+        node, replies = self._node, self.replies
+        request = denied or (None if self._rights is None else self._authorize(call, self._rights()))
+        if self.peer is not None and self.peer not in node.book.addresses:
+            # The peer has a node's certificate but is no member, so no member has checked the call.
+            self.refuse(call, refusals.not_leader(node.replica.raft.leader_id))
+        elif isinstance(request, Refusal):
+            # The refusal names the leader, as the Hello does. A gateway without rights derives its health from that.
+            self.refuse(call, attrs.evolve(request, leader_id=node.replica.raft.leader_id or ""))
+        elif node.draining:
+            self.refuse(call, SHUTTING_DOWN)
+        elif replies.congested and (call.method in WRITES or not replies.congested_by_writes):
+            self.refuse(call, refusals.overloaded())
+        elif self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
+            self.refuse(call, node.rates.refusal)
+        elif call.method in LEADER_ONLY and not node.replica.leads:
+            self._forward(call)
+        elif (refusal := (places := node.places_for(call.method)).check(replies.caller)) is not None:
+            self.refuse(call, refusal)
+        elif isinstance(request := request or decode_request(call.method, call.body, node.replica.versions), Refusal):
+            self.refuse(call, request)
+        else:
+            self._submit(self._admit(call, request, places), int((now_s + _deadline_s(call)) * 1e9))
+
+    def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
+        """Refuse a call, and record that in the audit log, the trace and the counters."""
+        self._refuse(call, refusal, self._follow(call)[0])
+
+    def _refuse(self, call: IncomingCall, refusal: Refusal, note: Note | None) -> None:
+        if note is not None:
+            note(refusal)
+        self._node.refuse(self.replies, call.call_id, call.method, refusal)
+
+    def _authorize(self, call: IncomingCall, rights: Rights | None) -> Request | Refusal | None:
+        """Return why the client may not make this call. Otherwise return its request if that had to be decoded."""
+        if rights is None or rights.role is not Role.TELLER or call.method not in WRITES:
+            return check_call(rights, call.method)
+        request = decode_request(call.method, call.body, self._node.replica.versions)
+        return check_call(rights, call.method, request.command) or request if isinstance(request, Write) else request
+
+    def _forward(self, call: IncomingCall) -> None:
+        """Forward a call to the leader, or refuse it if that is not possible."""
+        link, (note, trace) = self._node.leader_link, self._follow(call)
+        leader, was_forwarded = None if link is None else link.peer_hello, bool(call.flags & FLAG_HOPPED)
+        refusal = check_forwarding(self._node.replica, leader, call.method, call.body, was_forwarded=was_forwarded)
+        if refusal is None and link is not None:
+            frame = Frame(REQUEST, call.flags, call.method, call.deadline_ms, call.call_id, call.body)
+            refusal = link.forward(frame, self.replies, trio.current_time() + _deadline_s(call), note, trace)
+            self._node.receiver.unsent[link] = None
+        if refusal is not None:
+            self._refuse(call, refusal, note)
+
+    def _admit(self, call: IncomingCall, request: Request, places: Places) -> PendingCall:
+        """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
+        note, room = self._follow(call)[0], answer_bytes(request)
+        self.replies.expect_answer(room, call.method in WRITES)
+        places.take(self.replies.caller)
+        # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
+        rights = None if call.method in LEADER_ONLY else self._rights
+        return PendingCall(self.replies, call.call_id, call.method, request, room, note, rights)
+
+    def _submit(self, call: PendingCall, deadline_ns: int) -> None:
+        """Queue a call for the loop, or answer it if that needs no turn of the loop."""
+        node, request = self._node, call.request
+        calls = node.receiver.calls
+        match request:
+            case Write():
+                calls.append(WriteCall(call, request.command, request.raw, deadline_ns, node.replica.versions.now))
+            case Read():
+                if not request.wait_ms:
+                    calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
+                elif (read := node.wait_for_change(call, request, deadline_ns)) is not None:
+                    calls.append(read)
+            case GetDigest():
+                calls.append(DigestCall(call, request.index, deadline_ns))
+            case TransferLeadership():
+                calls.append(TransferLeadershipCall(call, request.target, deadline_ns))
+            case ChangeMembers():
+                change = node.members.make_change_call(call, request, deadline_ns)
+                if isinstance(change, Refusal):
+                    node.answer(call, change)
+                else:
+                    calls.append(change)
+            case UpgradeCluster():
+                calls.append(UpgradeCall(call, deadline_ns))
+            case TriggerSnapshot():
+                calls.append(SnapshotCall(call, request.at_least, deadline_ns))
+            case ReadSnapshot():
+                node.read_snapshot(call, request)
+            case GetNodeStatus():
+                node.answer(call, node_status(node))
+            case GetMembers():
+                node.answer(call, mesh_status(node))
+
+    def _follow(self, call: IncomingCall) -> tuple[Note | None, bytes]:
+        """Return what passes the call's answer to the audit log and to its span, and the trace for the leader."""
+        audit = self._audit
+        note = None if audit is None or call.method not in ADMINISTRATIVE else audit.follow(call.method, call.body)
+        if call.trace is None or self._node.spans is None:
+            return note, b""
+        return self._node.spans.follow(call.method, call.trace, note)
+
+
+def _deadline_s(call: IncomingCall) -> float:
+    deadline_s = call.deadline_ms / 1000
+    return deadline_s if 0 < deadline_s < DEADLINE_S_DEFAULT else DEADLINE_S_DEFAULT
