@@ -64,7 +64,8 @@ MAY_IMPORT = {
     },
     "client": VALUES | {"core.ledger", "tls", "tracing", "wire"},
     "grpc_server": frozenset({"address", "errors", "process.selector", "tls"}),
-    "grpc_api": VALUES | {"auth", "core.ledger", "grpc_server", "http", "node.io", "pb", "tls", "tracing", "wire"},
+    "grpc_api": VALUES
+    | {"auth", "core.ledger", "grpc_server", "http", "pb", "process.memory", "tls", "tracing", "wire"},
     "node.grpc": VALUES
     | CORE
     | {"client", "config", "driver", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
@@ -72,7 +73,6 @@ MAY_IMPORT = {
     | {
         "auth",
         "client",
-        "node.io",
         "config",
         "core.ledger",
         "grpc_api",
@@ -310,6 +310,7 @@ PLANTED = [
     ("storage", "from bankd.core.raft.core import Raft", "imports bankd.core.raft.core.Raft"),
     ("node", "from bankd.pb import bank_pb2", "imports bankd.pb.bank_pb2"),
     ("client", "from bankd.pb.bank_pb2 import AccountId", "imports bankd.pb.bank_pb2.AccountId"),
+    ("grpc_api", "import bankd.node.io.buffers", "imports bankd.node.io.buffers"),
     ("config", "import os", "imports os"),
     ("bankctl", "from bankd.wire.frames import Frame", "imports bankd.wire.frames.Frame"),
     ("bankctl", "from bankd import config", "imports bankd.config"),

@@ -34,7 +34,7 @@ from bankd.grpc_api.health import HealthService
 from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
 from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.server import GrpcServer
-from bankd.node.io.buffers import read_share_bytes
+from bankd.process.memory import read_share_bytes
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tracing.setup import start_as_environment_says

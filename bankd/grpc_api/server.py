@@ -22,7 +22,7 @@ from bankd.grpc_server.rights import STRANGER_S_MAX, Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.stream import REQUEST_S_MAX
 from bankd.grpc_server.transport import NoTurns, Turns
-from bankd.node.io.buffers import SHARE_BYTES_MAX
+from bankd.process.memory import SHARE_BYTES_MAX
 from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large

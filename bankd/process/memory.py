@@ -19,6 +19,13 @@ import attrs
 PAGE_BYTES: Final = resource.getpagesize()
 NO_LIMIT: Final = 2**60  # cgroups v1 reports "no limit" as a number near 2**63
 
+# The memory is divided into shares, and each kind of buffer at each port gets one or two of them. So a flood at one
+# port takes nothing from the others, and callers without rights take nothing from callers with rights.
+SHARES: Final = 32
+SHARE_BYTES_MIN: Final = 8 * 2**20  # half a share holds the largest request
+SHARE_BYTES_MAX: Final = 256 * 2**20
+SHARE_BYTES_DEFAULT: Final = 64 * 2**20  # while the memory is not known
+
 
 @attrs.frozen
 class Memory:
@@ -101,3 +108,14 @@ def _left_in(folder: Path, files: _Files) -> Iterator[int]:
 def _fields(file: Path) -> dict[str, int]:
     """Map the first word of each line to the number that follows it."""
     return {words[0]: int(words[1]) for line in file.read_text().splitlines() if len(words := line.split()) > 1}
+
+
+def share_bytes(memory_bytes: int) -> int:
+    """Return one share of the memory that a process can get. `memory_bytes` is 0 if that is not known."""
+    return min(max(memory_bytes // SHARES, SHARE_BYTES_MIN), SHARE_BYTES_MAX) if memory_bytes else SHARE_BYTES_DEFAULT
+
+
+def read_share_bytes(limit_bytes: int | None = None) -> int:
+    """Return one share of the memory that this process can get now. `limit_bytes` is `limits.memory`, if it is set."""
+    memory = read_memory(limit_bytes)
+    return share_bytes(0 if memory is None else memory.used_bytes + memory.left_bytes)

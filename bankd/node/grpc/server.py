@@ -28,13 +28,13 @@ from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.node.driver.node import Node
 from bankd.node.grpc.calls import NodeCalls
-from bankd.node.io.buffers import read_share_bytes
 from bankd.node.io.environment import Environment
 from bankd.node.io.fair_queue import FairQueue
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import Health
 from bankd.node.serve import serve
 from bankd.process.descriptors import grpc_connections_max
+from bankd.process.memory import read_share_bytes
 from bankd.status import SecurityStatus
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat

@@ -1,34 +1,16 @@
 """Keep the buffers of all connections within a part of the process's memory (docs/security.md has the table).
 
-The memory is divided into shares, and each kind of buffer at each port gets one or two of them. So a flood at one port
-takes nothing from the others, and callers without rights take nothing from callers with rights.
-
-`Buffers` enforces the limit for the framed port. It checks the limit whenever a buffer grows.
+`Buffers` enforces the limit for the framed port, which is a number of shares of the memory (process/memory.py). It
+checks the limit whenever a buffer grows.
 """
 
 from collections import Counter
 from typing import Final, Protocol
 
 from bankd.node.io.sender import UNCOUNTED_BYTES, FrameSender
-from bankd.process.memory import read_memory
 from bankd.wire.frames import FrameDecoder
 
-SHARES: Final = 32
-SHARE_BYTES_MIN: Final = 8 * 2**20  # half a share holds the largest request
-SHARE_BYTES_MAX: Final = 256 * 2**20
-SHARE_BYTES_DEFAULT: Final = 64 * 2**20  # while the memory is not known
 RELIEVED: Final = 7 / 8  # `Buffers` frees memory down to this part of its limit, so that it seldom has to
-
-
-def share_bytes(memory_bytes: int) -> int:
-    """Return one share of the memory that a process can get. `memory_bytes` is 0 if that is not known."""
-    return min(max(memory_bytes // SHARES, SHARE_BYTES_MIN), SHARE_BYTES_MAX) if memory_bytes else SHARE_BYTES_DEFAULT
-
-
-def read_share_bytes(limit_bytes: int | None = None) -> int:
-    """Return one share of the memory that this process can get now. `limit_bytes` is `limits.memory`, if it is set."""
-    memory = read_memory(limit_bytes)
-    return share_bytes(0 if memory is None else memory.used_bytes + memory.left_bytes)
 
 
 class Buffered(Protocol):

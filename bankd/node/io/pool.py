@@ -29,9 +29,10 @@ from typing import Final, Protocol
 
 import trio
 
-from bankd.node.io.buffers import SHARE_BYTES_DEFAULT, Buffered, Buffers
+from bankd.node.io.buffers import Buffered, Buffers
 from bankd.node.io.sender import FrameSender, no_limit
 from bankd.process.descriptors import ConnectionLimits
+from bankd.process.memory import SHARE_BYTES_DEFAULT
 from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 from bankd.types import NodeId
 from bankd.wire.frames import FrameKind, encode_frame

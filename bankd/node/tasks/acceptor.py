@@ -17,7 +17,6 @@ from bankd.node.admission import audit
 from bankd.node.admission.audit import AuditTrail
 from bankd.node.admission.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.node.driver.node import Node
-from bankd.node.io.buffers import share_bytes
 from bankd.node.io.encryption import AcceptedStream
 from bankd.node.io.error_text import describe_error, peer_host, quoted
 from bankd.node.io.fair_queue import Work
@@ -30,6 +29,7 @@ from bankd.node.peers.gossip_receiver import GossipReceiver
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.requests import Connection
 from bankd.process.logging_setup import RateLimitedLog
+from bankd.process.memory import share_bytes
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import (

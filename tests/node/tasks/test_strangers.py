@@ -8,9 +8,8 @@ import pytest
 import trio
 
 from bankd.auth.roles import Role
-from bankd.node.io.buffers import SHARE_BYTES_DEFAULT, SHARE_BYTES_MAX, SHARE_BYTES_MIN, share_bytes
 from bankd.node.io.pool import BUFFERS_SHARES, STRANGER_CHECKS_MAX, STRANGER_LEAVE_CHECKS
-from bankd.process.memory import Memory
+from bankd.process.memory import SHARE_BYTES_DEFAULT, SHARE_BYTES_MAX, SHARE_BYTES_MIN, Memory, share_bytes
 from bankd.tls.session import SESSION_BYTES_MAX
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind, encode_frame
