@@ -17,7 +17,8 @@ clock that is behind would book into a month whose statements are already sent.
 4. A leader proposes nothing until it has heard a quorum. That costs no availability, because a commit needs a quorum,
    too. A peer whose program is too old to tell its clock counts as heard.
 5. If the clocks that a new leader knows disagree, a voter that it has not heard may settle it. The leader waits for
-   that voter, for one election timeout at most.
+   that voter, for one election timeout at most. If it knows too few clocks to tell, because old peers make up its
+   quorum, it waits as long for the voters that are connected.
 6. If the wall clock jumps against the monotonic clock, either it was set, or the machine was suspended while its
    monotonic clock stood still. In the second case all readings are wrong. So the node drops them, and asks again.
 
@@ -180,7 +181,8 @@ class Clocks:
         self._verdict, time_ns = judge(configuration, node_id, readings)
         self._configuration, self._own_ns, self._error_ns = configuration, own_ns, own_ns - time_ns
         heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
-        waits = self._verdict is ClockVerdict.DISPUTED and not voters <= heard and now_ns < self._patient_until_ns
+        awaited = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: voters.intersection(self._tells_clock)}
+        waits = not heard.issuperset(awaited.get(self._verdict, ())) and now_ns < self._patient_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits
 
     def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:

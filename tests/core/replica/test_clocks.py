@@ -132,6 +132,23 @@ def test_leader_among_old_programs_uses_its_own_clock_and_sends_them_nothing_new
     assert group.carry_out(N1).send_now == ()
 
 
+def test_old_program_in_the_quorum_does_not_let_a_jump_of_the_leaders_clock_date_an_entry():
+    group = with_clocks()
+    group.replicas[N1].step(PeerConnected(N3, 1, tells_clock=False), 0)
+    group.elect(N1)
+    group.clocks[N1] = YEAR
+    assert write(group) == 0
+
+
+def test_leader_beside_an_old_program_waits_one_election_timeout_for_a_connected_voter_that_is_silent():
+    group = with_clocks(cut=[N2])
+    group.replicas[N1].step(PeerConnected(N3, 1, tells_clock=False), 0)
+    leader = group.elect(N1)
+    assert write(group) is None
+    wait(group, ELECTION_TIMEOUT_NS)
+    assert leader.ledger.last_time_ns == group.wall_ns
+
+
 def test_leader_proposes_nothing_before_it_has_heard_the_clocks_of_a_quorum():
     group = with_clocks(n1=YEAR)
     for peer in (N2, N3):
