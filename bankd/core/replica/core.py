@@ -476,6 +476,7 @@ class Replica:
         self._may_propose = False
         if event.role is Role.LEADER:
             self.clocks.elected(self._now_ns)
+            self._proposer.elected()
         else:
             for reply_to in self._writes.take_unresolved(self._applier.backlog):
                 self._answer(reply_to, refusals.outcome_unknown(event.leader_id))

@@ -2,7 +2,7 @@
 
 All writes that wait become one entry, or several (`split_into_entries`). An entry gets the time that `clocks` has
 chosen. But timestamps strictly increase along the log, whatever the clocks say (K15): each is at least a nanosecond
-later than that of the last applied entry, and than the last one proposed here.
+later than that of the last applied entry, and than the last one proposed in this term.
 """
 
 from collections.abc import Sequence
@@ -27,6 +27,10 @@ class Proposer:
         self._codec = codec
         self._writes = writes
         self._entry_bytes_max = entry_bytes_max
+        self._last_stamp = TimeNs(0)
+
+    def elected(self) -> None:
+        """Forget the timestamps of earlier terms: their entries are applied before the next proposal, or lost."""
         self._last_stamp = TimeNs(0)
 
     def propose_queued(

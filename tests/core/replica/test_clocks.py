@@ -178,3 +178,20 @@ def test_log_that_is_ahead_is_followed_by_the_smallest_step_and_reported():
     group.clocks = dict.fromkeys(group.clocks, 0)
     assert write(group) == YEAR + 1
     assert leader.clock_status == ClockStatus("agrees", 0, YEAR // 10**6)
+
+
+def test_wrong_time_of_an_entry_that_was_never_committed_is_forgotten():
+    group = with_clocks(n1=YEAR, n2=YEAR, n3=YEAR)
+    group.elect(N1)
+    group.cut.add(N1)
+    group.write(N1, "lost", create("lost"))
+    group.clocks = dict.fromkeys(group.clocks, 0)
+    group.elect(N2)
+    group.cut.clear()
+    group.tick(N2, 3)
+    group.settle()
+    assert write(group, N2) == 0
+    group.cut.add(N2)
+    group.elect(N1)
+    wait(group, ASK_NS)
+    assert write(group) == 0
