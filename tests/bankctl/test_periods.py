@@ -66,7 +66,8 @@ def test_a_mistyped_zone_gets_a_suggestion():
 
 
 def test_a_machine_without_time_zones_is_told_to_install_them(monkeypatch):
-    monkeypatch.setitem(sys.modules, "tzdata", None)
+    for module in ("tzdata", "tzdata.zoneinfo", "tzdata.zoneinfo.Asia"):
+        monkeypatch.setitem(sys.modules, module, None)
     zoneinfo.reset_tzpath([])
     try:
         with pytest.raises(ValueError, match="has no time zone database: install it"):

@@ -15,7 +15,10 @@ RUN_COMMANDS = """
 import json, shlex, sys
 from io import BytesIO, StringIO
 from bankctl.cli import run
-from bankctl.printing.output import Host
+try:
+    from bankctl.printing.output import Host
+except ImportError:  # the released program
+    from bankctl.output import Host
 
 for line in sys.stdin:
     host = Host(BytesIO(b"from,to,amount\\na,b,0.01\\n"), StringIO(), StringIO(), {"BANKCTL_ENDPOINTS": sys.argv[1]})
