@@ -1,15 +1,17 @@
 """Make the calls of each caller over a connection of its own, which carries its token.
 
-The nodes decide who a caller is and what it may do (`bankd/auth`). The gateway passes the token on, and has no rights of its own: it shows no
-certificate to the nodes. So calls with different tokens never share a request or a connection. Callers without a token share one
-connection, which has no token either.
+The nodes decide who a caller is and what it may do (`bankd/auth`). The gateway passes the token on, and has no rights
+of its own: it shows no certificate to the nodes. So calls with different tokens never share a request or a connection.
+Callers without a token share one connection, which has no token either.
 
-Anyone can make up tokens, and only a node can tell. A flood of them must cost little, and disturb no caller with a valid token:
-- New tokens wait in a line, which is bounded. TRIES_AT_ONCE of them are tried at a time, with a call that every role may make.
-- After REFUSALS_MAX refusals within REFUSED_S no further token is tried. A refused one is refused from memory for that time.
-- A token that a node has accepted never waits again, also after its connection was closed.
+Anyone can make up tokens, and only a node can tell which are valid. A flood of them must cost little, and must not
+disturb callers with a valid token:
+- New tokens wait in a bounded queue. TRIES_AT_ONCE of them are tried at a time, with a call that every role may make.
+- After REFUSALS_MAX refusals within REFUSED_S, no further token is tried. For that time, the gateway itself refuses a
+  token that a node has refused.
+- A token that a node has accepted never waits again, even after its connection was closed.
 
-Limits: during such a flood a valid token that is new to this gateway may be refused with OVERLOADED, and succeeds only after some tries.
+Limits: during such a flood, a valid token that is new to this gateway may be refused with OVERLOADED several times.
 """
 
 from contextlib import AbstractAsyncContextManager
@@ -63,7 +65,7 @@ class _Caller:
 
 @attrs.define(eq=False)
 class _Attempt:
-    """To connect a caller, for all of its calls that wait for that. In the end it has either a caller or an error."""
+    """One attempt to connect a caller, which all its waiting calls share. It ends with a caller or an error."""
 
     ended: trio.Event = attrs.field(factory=trio.Event)
     caller: _Caller | None = None
@@ -71,25 +73,26 @@ class _Attempt:
 
 
 class CallerConnections:
-    """Use it in an `async with` block. Owned by one event loop."""
+    """The connections to the nodes, for use in an `async with` block. One event loop owns this object."""
 
     def __init__(self, options: ClientOptions, together: Together = lambda work: work()) -> None:
-        """`options` have neither a token nor a certificate. `together` runs what answers several calls."""
+        """`options` have no token and no certificate. `together` runs a function that answers several calls."""
         self._together = together
         self.without_token = AioDriver(options, together=together)
         self.sends_tokens = options.credentials is not None or all(map(is_loopback, options.endpoints))
         self._options = options
         self._shared_bank = BankGateway(self.without_token)
-        self._clients = {self.without_token}  # all that are open
-        self._unsent: set[AioDriver] = set()  # with calls that `flush` sends
+        self._clients = {self.without_token}  # all open clients
+        self._unsent: set[AioDriver] = set()  # clients with calls that `flush` must send
         self._callers: dict[str, _Caller] = {}  # by token
         self._connecting: dict[str, _Attempt] = {}  # by token
         self._accepted: dict[str, None] = {}  # tokens that a node has accepted, the latest last
-        self._refused: dict[str, float] = {}  # tokens that the nodes have refused, and until when they are refused here
+        self._refused: dict[str, float] = {}  # tokens that a node has refused, and until when that holds
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
-        self._waiting_max = max(options.max_in_flight // 4, 1)  # half of the writes, or reads, that the gateway takes
-        self._needs_token = False  # as the last probe of the health has found
+        # Half as many as the writes, or the reads, that the gateway takes.
+        self._waiting_max = max(options.max_in_flight // 4, 1)
+        self._needs_token = False  # what the last health probe has found
         self._closed = False
         self._open_nursery: AbstractAsyncContextManager[trio.Nursery]
         self._nursery: trio.Nursery
@@ -112,8 +115,11 @@ class CallerConnections:
     def begin(
         self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str = "", host: str = ""
     ) -> Forget:
-        """As `BankGateway.begin`. Over plain text to other machines no token is sent: then all callers are the same to the nodes. So are, always,
-        those without a token, from whatever host."""
+        """Start a call as `BankGateway.begin` does, on the connection of its token.
+
+        No token is sent in plain text to other machines, so the nodes cannot tell callers apart then. They can never
+        tell apart callers without a token, whatever their hosts are.
+        """
         if not token or not self.sends_tokens:
             self._unsent.add(self.without_token)
             return self._shared_bank.begin(method, body, timeout_s, answer)
@@ -131,7 +137,7 @@ class CallerConnections:
         self._needs_token = is_needed
 
     def find_standing(self, token: str) -> Standing:
-        """Return what the nodes have said about a token. A new one is tried now, while its request is still arriving."""
+        """Return what the nodes have said about a token. Try a new one now, while its request is still arriving."""
         if not token or not self.sends_tokens:
             return Standing.REFUSED if self._needs_token else Standing.HAS_RIGHTS
         if token in self._refused or len(token) > TOKEN_CHARS_MAX:
@@ -143,7 +149,7 @@ class CallerConnections:
         return Standing.UNDECIDED
 
     def flush(self) -> None:
-        """Send the calls that have begun. Those of many callers without a token, or with the same one, travel together."""
+        """Send the calls that have begun. Calls with the same token, or without one, travel together."""
         while self._unsent:
             self._unsent.pop().flush()
 
@@ -177,7 +183,11 @@ class CallerConnections:
                 await self._close(self._callers.pop(token).client)
 
     def _unused_tokens(self, now: float) -> list[str]:
-        """Those without a call for IDLE_S_MAX; if there are too many connections, also others without calls, the longest unused first."""
+        """Return the tokens whose connections should be closed.
+
+        These have had no call for IDLE_S_MAX. If there are too many connections, others without a call in progress
+        follow, the longest unused first.
+        """
         idle = sorted((one.used_at, token) for token, one in self._callers.items() if not one.client.has_callers)
         surplus = len(self._callers) - CONNECTIONS_KEPT
         return [
@@ -209,7 +219,7 @@ class CallerConnections:
         return lambda: forget()
 
     async def _wait_connected(self, token: str, timeout_s: float) -> _Caller:
-        """Raises BankError: nothing was sent."""
+        """Return the caller of a token once it is connected. After a BankError nothing was sent."""
         if (caller := self._callers.get(token)) is not None:
             return caller  # the attempt of `find_standing` has just ended
         attempt = self._attempt_for(token) if self._waiting < self._waiting_max else None
@@ -269,7 +279,8 @@ class CallerConnections:
         options, shared = self._options, self.without_token
         endpoints = options.endpoints
         if shared.current_address and options.credentials is not None:
-            endpoints = (shared.current_address, *endpoints)  # mostly the leader; and a node that is down costs no time
+            # That node is mostly the leader, and trying it first wastes no time on a node that is down.
+            endpoints = (shared.current_address, *endpoints)
         return attrs.evolve(options, endpoints=endpoints, token=token, cluster_id=shared.cluster_id)
 
     def _note_refusal(self, token: str, error: BaseException) -> None:

@@ -1,4 +1,4 @@
-"""The pages of a gateway for monitoring: health for load balancers and containers, figures for Prometheus."""
+"""Serve a gateway's pages for monitoring: health for load balancers and containers, and metrics for Prometheus."""
 
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -35,15 +35,21 @@ READER: Final = Rights(Role.READER)
 
 
 class Visitors:
-    """Who may read the pages. Only a node can tell whether a token is valid, so the gateway asks for something that every role may read."""
+    """Finds out who may read the pages.
+
+    Only a node can tell whether a token is valid, so the gateway uses it to ask for something that every role may read.
+    """
 
     def __init__(self, connections: CallerConnections) -> None:
         self._connections = connections
-        self._known: dict[str, Rights | None] = {}  # by token, as a node said last
+        self._known: dict[str, Rights | None] = {}  # a node's last answer about each token
 
     async def rights_of(self, token: str, owner: CertificateName | None) -> Rights | None:
-        """Return None for an unknown caller. While no node answers, what one said last still counts. A certificate does not: the gateway could not
-        show it to a node."""
+        """Return the rights of a token, or None if it is unknown.
+
+        While no node answers, the last answer about this token still counts. A certificate gives no rights, because the
+        gateway could not show it to a node.
+        """
         question = encode_get_balance(OPENING_ACCOUNT, Stale())
         answer = await self._connections.ask(Method.GET_BALANCE, question, ASK_S_MAX, token)
         code = answer.code if isinstance(answer, Refusal) else Code.OK
@@ -81,7 +87,7 @@ def gateway_pages(
 async def serving_pages(
     address: str, pages: Mapping[str, Page], visitors: Visitors, tls_context: Callable[[], SSLContext | None]
 ) -> AsyncIterator[None]:
-    """Serve the pages while the block runs. `tls_context` returns the present one, or None for plain text.
+    """Serve the pages while the block runs. `tls_context` returns the present context, or None for plain text.
 
     Raises:
       OSError: the address cannot be used.

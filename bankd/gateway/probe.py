@@ -1,4 +1,9 @@
-"""Find out whether the cluster answers a gateway, and tell the gateway's health service."""
+"""Find out whether the cluster answers a gateway, and tell the gateway's health service.
+
+The gateway is SERVING while a linearizable read succeeds. Where callers need a token, the gateway has no right to read.
+Then it is SERVING while the node's refusal names a leader. It is NOT_SERVING once a certificate of the chain that
+callers see has expired.
+"""
 
 from collections.abc import Callable
 from typing import Final
@@ -13,7 +18,7 @@ from bankd.grpc_api.health import PROBE_INTERVAL_S, HealthService
 from bankd.tls.chain import why_expired
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
-PROBE_TIMEOUT_S: Final = 1.0  # a healthy cluster answers in milliseconds; an election takes longer, and shows
+PROBE_TIMEOUT_S: Final = 1.0  # a healthy cluster answers in milliseconds; a longer election fails the probe
 _PROBE: Final = get_balance(OPENING_ACCOUNT, LINEARIZABLE)._replace(traced=False)
 
 
@@ -23,7 +28,7 @@ async def probe_until_cancelled(
     certificate: ServerCertificate | None,
     note_token_needed: Callable[[bool], None] = lambda _: None,
 ) -> None:
-    """Follow the cluster's health, and the expiry of the certificate that callers see, until cancelled. Writes nothing to the log."""
+    """Follow the cluster's health and the certificate's expiry. This writes nothing to the cluster's log."""
     while True:
         failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(
             client, note_token_needed
@@ -33,9 +38,9 @@ async def probe_until_cancelled(
 
 
 async def find_failure(client: AioDriver, note_token_needed: Callable[[bool], None] = lambda _: None) -> str:
-    """Return why a linearizable read fails within PROBE_TIMEOUT_S; empty if it does not. An empty bank is an answer, too.
+    """Return why a linearizable read fails within PROBE_TIMEOUT_S, or "" if it succeeds, even on an empty bank.
 
-    If a node answers, `note_token_needed` is told whether it has refused the read for want of a token.
+    If a node answers, `note_token_needed` is told whether it has refused the read because there was no token.
     """
     try:
         await client.run(_PROBE, PROBE_TIMEOUT_S)

@@ -1,14 +1,14 @@
-"""Run the gateway process: open its ports, serve until told to stop, drain, exit.
+"""Run the gateway process: open its ports, serve until told to stop, drain, and exit.
 
-A call is never cut off without an answer of ours: the caller's gRPC library would report a bare UNAVAILABLE
-or CANCELLED, which many programs take for "not done" (docs/guarantees.md, K11).
+A call is never cut off without an answer from the gateway. The caller's gRPC library would report a bare UNAVAILABLE or
+CANCELLED, which many programs take for "not done" (docs/guarantees.md, K11).
 
-Shutdown, in order:
-1. The health turns NOT_SERVING. For `gateway.drain_delay` everything else goes on, so that load balancers notice.
-2. The ports close, and clients are told to connect elsewhere. What they sent before they heard that is still served.
-3. Calls under way may finish within `limits.drain_timeout`. A second signal skips both waits.
-4. The connections to the nodes are closed, which ends the calls that remain with an error that says whether they may have taken
-   effect. These answers are sent.
+A shutdown has these steps:
+1. The health turns NOT_SERVING. Everything else goes on for `gateway.drain_delay`, so that load balancers notice.
+2. The ports close, and clients are told to connect elsewhere. Calls that they sent before they heard that are served.
+3. Calls in progress may finish within `limits.drain_timeout`. A second signal skips both waits.
+4. The connections to the nodes are closed. That ends each remaining call with an error that says whether it may have
+   taken effect, and these errors are sent.
 """
 
 import gc
@@ -39,8 +39,8 @@ from bankd.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING,
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tracing.setup import start_as_environment_says
 
-CERTIFICATE_INTERVAL_S: Final = 5.0  # between two looks at its files
-LAST_ANSWERS_S_MAX: Final = 10.0  # to send the last answers: thousands of them take seconds
+CERTIFICATE_INTERVAL_S: Final = 5.0  # the time between two checks of the certificate's files
+LAST_ANSWERS_S_MAX: Final = 10.0  # the time to send the last answers; thousands of them take seconds
 
 _log = logging.getLogger(__name__)
 
@@ -49,7 +49,7 @@ def run(config: Config, reload_log: Callable[[], None] = lambda: None) -> int:
     """Serve until SIGTERM or SIGINT, then drain and return the exit code. SIGHUP calls `reload_log` in a thread.
 
     Raises:
-      AddressUnusable: an address of [gateway] is taken, or no address of this machine.
+      AddressUnusable: an address of [gateway] is taken, or does not belong to this machine.
       CertificateUnusable: a file of [tls] cannot be used.
     """
     options, certificate = load_files(config)
@@ -145,7 +145,7 @@ def _http_side(
     health: HealthService,
     certificate: ServerCertificate | None,
 ) -> AbstractAsyncContextManager[None]:
-    """The pages of `gateway.http`, which need libraries that a gateway without them does not load."""
+    """Return the context that serves the pages of `gateway.http`. Their libraries are loaded only if it is set."""
     if not config.gateway.http:
         return nullcontext()
     from bankd.gateway.pages import Visitors, gateway_pages, serving_pages
@@ -163,7 +163,10 @@ async def _feed_watchdog(systemd: ServiceManager) -> None:
 
 
 async def _refresh(certificates: Iterable[ServerCertificate], signals: "_Signals") -> None:
-    """Load certificates again when their files have changed, in a thread: the disk may be slow. After SIGHUP that happens immediately."""
+    """Load the certificates again whenever their files change. SIGHUP causes a check immediately.
+
+    The files are read in a thread, because the disk may be slow.
+    """
     while certificates:
         with trio.move_on_after(CERTIFICATE_INTERVAL_S):
             await signals.reload.wait()
@@ -173,7 +176,7 @@ async def _refresh(certificates: Iterable[ServerCertificate], signals: "_Signals
 
 
 def _client_options(config: Config) -> ClientOptions:
-    """The gateway shows no certificate to the nodes: it would lend its rights to its callers.
+    """Return how to connect to the nodes. The gateway shows them no certificate: its callers would get its rights.
 
     Raises:
       CertificateUnusable: the CA cannot be used.
@@ -182,17 +185,17 @@ def _client_options(config: Config) -> ClientOptions:
     return ClientOptions(
         parse_endpoints(config.gateway.endpoints),
         cluster=config.cluster.name,
-        max_in_flight=3 * config.limits.max_in_flight
-        + 1,  # the handlers' writes, their reads, watches, and the health probe
+        # This leaves room for the handlers' writes, their reads, the watches, and the health probe.
+        max_in_flight=3 * config.limits.max_in_flight + 1,
         credentials=Credentials(CertificateFiles(tls.ca)) if tls.dials else None,
     )
 
 
 def check_address(address: str, key: str) -> None:
-    """Try the address that `key` gives with a socket of our own, before gRPC does: it would write lines to stderr and give no reason.
+    """Check that the address of the setting `key` can be listened on, so that a failure is reported clearly and early.
 
     Raises:
-      AddressUnusable: with the reason and what to do.
+      AddressUnusable: it cannot. The message says why, and what to do.
     """
     host, _, port = address.rpartition(":")
     try:
@@ -207,7 +210,10 @@ def check_address(address: str, key: str) -> None:
 
 
 async def _drain(server: GrpcServer, signals: "_Signals", config: Config) -> None:
-    """Wait until load balancers have noticed, and then for the calls under way: until they end, the time is over or a second signal comes."""
+    """Wait until load balancers have noticed the shutdown, and then until the calls in progress have ended.
+
+    The second wait ends after `limits.drain_timeout`. A second signal ends both.
+    """
     delay_s, timeout_s = config.gateway.drain_delay_s, config.limits.drain_timeout_s
     _log.info("gateway_draining delay_s=%s timeout_s=%s", delay_s, timeout_s)
     async with move_on_when(signals.second.wait):
@@ -217,7 +223,7 @@ async def _drain(server: GrpcServer, signals: "_Signals", config: Config) -> Non
 
 
 class _Signals:
-    """The first SIGTERM or SIGINT asks for a drain, the second for haste. SIGHUP asks to read files again."""
+    """The first SIGTERM or SIGINT starts the drain, and the second cuts it short. SIGHUP reloads files."""
 
     def __init__(self) -> None:
         self.first = trio.Event()

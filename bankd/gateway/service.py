@@ -1,17 +1,17 @@
 """Answer one call of bank.v1 through the cluster's client.
 
-A gateway and a node must give the same answers, byte for byte. So the functions that decode a node's requests also check a request
-here before anything is sent, and mostly the request's own bytes travel to a node and the node's answer back. Between them is the
-client, which retries within the time given, follows leaders and keeps one id per intent. Transfers are the exception: the client
-gathers those of many callers into one request, and the function that encodes a node's answers encodes the answer to each row here.
+A gateway and a node must give the same answers, byte for byte. So a request is checked here by the functions that
+decode it on a node. Then its own bytes travel to a node, and the node's answer travels back. The client in between
+retries within the given time, follows leaders, and keeps the call's id. Transfers are the exception: the client gathers
+those of many callers into one request. The answer to each is encoded here, by the function that a node uses.
 
-A server answers many calls at a time, so none of them has a task: the client calls back.
+A server answers many calls at a time, so a call has no task of its own: the client calls back.
 
-Callers choose their ids (K4), with one exception. A CreateAccount without request_id gets one here, so that a
-lost connection does not turn a success into "Account already exists" when the client sends it again. The
-caller's next call is another intent, gets another id and so the fixed behaviour (K8).
+Callers choose their ids (K4), with one exception. A CreateAccount without a request_id gets one here. Otherwise a lost
+connection could turn a success into "Account already exists" when the client sends the call again. The caller's next
+call gets another id, so it is told that the account exists (K8).
 
-Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all others.
+Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all other messages.
 """
 
 import logging
@@ -45,17 +45,18 @@ _log = logging.getLogger(__name__)
 
 
 class BankGateway:
-    """Every call of BankService and LedgerService. Holds no state beside the client's."""
+    """Makes the calls of BankService and LedgerService. All their state is in the client."""
 
     def __init__(self, client: AioDriver, note_error: Callable[[BankError], None] = lambda error: None) -> None:
-        """`note_error` sees each error before it is put into the caller's words."""
+        """`note_error` sees each error before it is reworded for the caller."""
         self._client = client
         self._note_error = note_error
 
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer) -> Forget:
-        """Start a call, which the client sends at its next `flush`. `answer` gets the response's bytes, or why there is none, now or later.
+        """Start a call, which the client sends at its next `flush`.
 
-        Returns what to call when the caller waits no more. A write that was sent may still take effect, once.
+        `answer` gets the response's bytes or a refusal, now or later. Return the function to call when the caller stops
+        waiting. A write that was sent may still take effect then, at most once.
         """
         request = decode_request(method, body)
         match request:
@@ -114,7 +115,7 @@ class BankGateway:
     def _wait(self, pending: Pending[Any], read: Callable[[], bytes | Refusal], answer: Answer) -> Forget:
         """Have `read` make the answer once the client has the outcome."""
         waiter = _Waiter(read, self._note_error, answer)
-        if pending.done:  # there is no time, or the client is closed
+        if pending.done:  # its time is over, or the client is closed
             waiter.set()
             return nothing
         pending.event = waiter
@@ -123,7 +124,7 @@ class BankGateway:
 
 @attrs.frozen(eq=False)
 class _Waiter:
-    """In place of the event that a task would wait for."""
+    """Stands in for the event that a task would wait for, and answers the call when it is set."""
 
     _read: Callable[[], bytes | Refusal]
     _note_error: Callable[[BankError], None]
@@ -135,7 +136,9 @@ class _Waiter:
             answer = self._read()
         except BankError as error:
             self._note_error(error)
-            answer = to_refusal(error.with_traceback(None))  # the call has the error, and its frames have the call
+            # The traceback is dropped because it would form a cycle: the call holds the error, whose frames hold the
+            # call.
+            answer = to_refusal(error.with_traceback(None))
         except Exception:
             answer = our_fault()
         self._answer(answer)
@@ -149,10 +152,12 @@ def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
 
 
 def transfer_done(row: Transfer) -> TransfersDone:
-    """The ledger's outcome of one transfer: what it refused and recorded is one, and so is an id conflict.
+    """Turn the client's result of one transfer back into the ledger's outcome.
+
+    A recorded refusal is an outcome, and so is an id conflict.
 
     Raises:
-      BankError: there is no outcome.
+      BankError: the transfer has no outcome.
     """
     differs: tuple[str, ...] = ()
     match row.error:
@@ -169,11 +174,11 @@ def transfer_done(row: Transfer) -> TransfersDone:
 
 
 def _with_suffix_apart(method: Method, body: bytes) -> bytes:
-    """Move the suffix of a position or a page token into its own field, so that a node of an older version reads the request."""
+    """Move the suffix of a position or page token into its own field, so that older nodes can read the request."""
     if method is Method.LIST_CHANGES:
         after, suffix = split_suffix(ledger_pb2.ListChangesRequest.FromString(body).after)
         fields = ledger_pb2.ListChangesRequest(after=after, after_suffix=suffix).SerializeToString()
     else:
         token, suffix = split_suffix(ledger_pb2.ListTransfersRequest.FromString(body).page_token)
         fields = ledger_pb2.ListTransfersRequest(page_token=token, page_token_suffix=suffix).SerializeToString()
-    return body + fields if suffix else body  # of two values for a field, the last one counts
+    return body + fields if suffix else body  # if a field occurs twice, the last value counts

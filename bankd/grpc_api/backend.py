@@ -1,4 +1,4 @@
-"""What the backends of the gRPC services share: that of a gateway, which uses the client, and that of a node."""
+"""What the two backends of the gRPC services share: that of a gateway, which uses the client, and that of a node."""
 
 import logging
 from collections.abc import Callable
@@ -16,24 +16,24 @@ Forget = Callable[[], None]
 
 
 def our_fault() -> Refusal:
-    """For the caller of the one call that met a bug, which must not pass for an outcome. The log gets the exception."""
+    """Log the present exception, and return the error for the call that met this bug. It is not an outcome."""
     _log.exception("call_failed")
     return Refusal(Code.INTERNAL, "INTERNAL", "the gateway failed; its log says why")
 
 
 def nothing() -> None:
-    """There is nothing to forget: the call was answered."""
+    """The `Forget` of a call that is already answered."""
 
 
 def request_id_field(request_id: str) -> bytes:
-    """The field alone: protobuf messages may be extended by concatenation, so the caller's bytes stay as they are."""
+    """Encode only this field. Appended to a protobuf message it sets the field, and the caller's bytes stay."""
     return bank_pb2.CreateAccountRequest(request_id=bank_pb2.ClientTxId(id=request_id)).SerializeToString()
 
 
 def opening_unknown(command: CreateAccount, refusal: Refusal) -> Refusal:
-    """The client's error in the caller's own words: ids of openings are not those of transfers.
+    """Reword the unknown outcome of an opening, because the client's error gives the advice for a transfer.
 
-    Without a request_id sending it again is no way to learn what happened, so it is not retryable.
+    Without a request_id, sending the call again does not tell what happened. So it is not retryable then.
     """
     if command.request_id is None:
         advice, metadata = "ask GetAccount", {"account": str(command.account)}

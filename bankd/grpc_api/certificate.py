@@ -1,7 +1,7 @@
-"""The certificate that callers see at `gateway.listen_tls` or `listen.grpc_tls`, and that of the pages at `gateway.http`.
+"""Load the certificate for `gateway.listen_tls` or `listen.grpc_tls`, and that of the pages at `gateway.http`.
 
-gRPC clients compare the host name that they connect to with the names in the certificate, so it needs some. Any CA that the clients know may
-sign it, also a public one.
+gRPC clients compare the host name that they connect to with the names in the certificate, so it must have such names.
+Any CA that the clients know may sign it, including a public one.
 
 New connections get the present certificate. Existing connections are not interrupted when it changes.
 """
@@ -32,10 +32,11 @@ _log = logging.getLogger("bankd.gateway.certificate")
 
 
 class ServerCertificate:
-    """PEM files: a certificate, followed by those of intermediate CAs if there are any, and its key. `context` is for new connections.
+    """A certificate and its key, from PEM files. New connections use `context`.
 
-    If the certificate is alone in its file, the intermediate CAs in the file `ca` are sent with it, as at a node's own
-    port. `first_expiry` is the certificate that expires first in the chain.
+    The certificates of intermediate CAs may follow it in its file. If it is alone there, the intermediate CAs in the
+    file `ca` are sent with it, as at a node's own port. `first_expiry` is the certificate of the chain that expires
+    first.
     """
 
     context: SSLContext
@@ -46,14 +47,17 @@ class ServerCertificate:
     ) -> None:
         """`warns` is false if another object logs when the same files expire. Raises CertificateUnusable."""
         self._certificate, self._key, self._ca, self._protocols = certificate, key, ca, protocols
-        self._failure = ""  # why the files could not be loaded again, the last time
+        self._failure = ""  # why the last reload failed, if it did
         self._contents = (b"", b"", b"")
         self._expiry_warnings = ExpiryWarnings(_log) if warns else None
         self._load()
         self._warn()
 
     def refresh(self) -> None:
-        """Load the files again if they have changed. While they do not fit together, the certificate before stays in use. This may block."""
+        """Load the files again if they have changed. This may block.
+
+        While the files cannot be used together, the previous certificate stays in use.
+        """
         before = self.context
         try:
             self._load()
@@ -89,10 +93,10 @@ class ServerCertificate:
 
 
 def check_certificate(accepting: SSLContext, certificate: str, ca: str) -> None:
-    """Do a handshake as a client that trusts this certificate and the CAs: that finds every fault except an unknown CA.
+    """Do a handshake as a client that trusts this certificate and the CAs. That finds every fault but an unknown CA.
 
     Raises:
-      CertificateUnusable: with the cause.
+      CertificateUnusable: the handshake fails, or the certificate names no host.
     """
     dialing = SSLContext(PROTOCOL_TLS_CLIENT)
     dialing.check_hostname = False

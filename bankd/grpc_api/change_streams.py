@@ -1,9 +1,9 @@
-"""Serve WatchChanges: one ListChanges after the other, each when the caller has taken the page before it.
+"""Serve WatchChanges as a series of ListChanges calls. Each begins when the caller has taken the previous page.
 
-So a slow caller delays no other one: at most one page waits for it, and nodes store no state for it. With the position in a page, a watch can
-continue here or at another gateway.
+So a slow caller delays no other caller: at most one page waits for it, and nodes store no state for it. With the
+position in a page, a watch can continue here or at another gateway.
 
-Limits: while it waits for a change, a watch takes the place of a read at a node.
+Limits: while a watch waits for a change, it occupies one of a node's places for reads.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,12 +22,12 @@ from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import decode_request
 
 PATH: Final = "/bank.v1.LedgerService/WatchChanges"
-PAGE_CHANGES_MAX: Final = 500  # whatever their texts are, they stay below UNSENT_BYTES_MAX of a call
-WAIT_MS: Final = 10_000  # for a change, in one call to a node
+PAGE_CHANGES_MAX: Final = 500  # with any texts, so many changes stay below the UNSENT_BYTES_MAX of a call
+WAIT_MS: Final = 10_000  # how long one call to a node waits for a change
 
 
 class ChangeStreams:
-    """`flush` sends what `bank` has begun. At most `streams_max` callers watch at the same time."""
+    """The open watches, at most `streams_max`. `flush` sends the calls that `bank` has begun."""
 
     def __init__(self, bank: BankCalls, flush: Callable[[], None], *, streams_max: int) -> None:
         self._bank = bank
@@ -59,7 +59,7 @@ class ChangeStreams:
 
 
 class _Stream:
-    """`request` asks for the next page. `forget` ends a call to a node that is under way."""
+    """One watch. `request` asks for its next page, and `forget` ends its present call to a node."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class _Stream:
         self._flush()
 
     def end(self) -> None:
-        """End the call to the node. `forget` and `on_taken` lead back to this stream, and would leave a cycle."""
+        """End the call to the node. Clear `forget` and `on_taken`, which would keep this stream in a cycle."""
         forget, self.forget, self._call.on_taken = self.forget, nothing, None
         forget()
 

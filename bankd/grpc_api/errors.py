@@ -1,9 +1,9 @@
 """Turn a refusal into a gRPC error: status code, message, and google.rpc details.
 
-Every error carries an ErrorInfo, so that programs branch on its reason and find the ids concerned in
-its metadata. RetryInfo is there exactly when the same request may be sent again: for what surely did
-not happen, and for a write of unknown outcome that carries an id. What a client raised is put into
-the caller's words first; the table below is the only place that does so.
+Every error carries an ErrorInfo, so that programs can branch on its reason and find the ids in its metadata. It carries
+a RetryInfo exactly when the same request may be sent again: if it certainly had no effect, or if it is a write with an
+id whose outcome is unknown. The client's errors are first reworded for gRPC callers, by the table at the end of this
+file.
 
 Sources: docs/guarantees.md K11, K13 and K18; google.rpc error_details.proto; AIP-193.
 """
@@ -33,20 +33,20 @@ RETRY_AFTER_MS_DEFAULT: Final = 100
 
 
 def to_refusal(error: BankError) -> Refusal:
-    """What the caller is told about an error that a client raised."""
+    """Return what a gRPC caller is told about an error of the client."""
     rephrase = _REWORDED.get(type(error))
     return error.refusal if rephrase is None else rephrase(error.refusal)
 
 
 def to_status(refusal: Refusal) -> status_pb2.Status:
-    """The rich status of a refusal, ready to end a gRPC call with."""
+    """Return the rich status with which a gRPC call ends after this refusal."""
     info = error_details_pb2.ErrorInfo(reason=refusal.reason, domain=DOMAIN, metadata=refusal.metadata)
     details = [_packed(info)]
     if refusal.retryable:
         retry = error_details_pb2.RetryInfo()
         retry.retry_delay.FromMilliseconds(refusal.retry_after_ms or RETRY_AFTER_MS_DEFAULT)
         details.append(_packed(retry))
-    message = refusal.message[:MESSAGE_CHARS_MAX]  # as gRPC sends it: libraries compare the two
+    message = refusal.message[:MESSAGE_CHARS_MAX]  # libraries compare this with the message that gRPC sends
     return status_pb2.Status(code=refusal.code, message=message, details=details)
 
 
@@ -62,21 +62,21 @@ def _packed(detail: Message) -> any_pb2.Any:
 
 
 def _outcome_unknown(refusal: Refusal) -> Refusal:
-    """An unknown outcome stays one under its two codes; any other code would promise too much (K11)."""
+    """Give an unknown outcome the code UNKNOWN or DEADLINE_EXCEEDED. Any other would promise too much (K11)."""
     code = refusal.code if refusal.code is Code.DEADLINE_EXCEEDED else Code.UNKNOWN
     message = OUTCOME_UNKNOWN_MESSAGE if "client_tx_id" in refusal.metadata else refusal.message
     return attrs.evolve(refusal, code=code, message=message)
 
 
 def _not_done(refusal: Refusal) -> Refusal:
-    """What surely took no effect may always be sent again. The client is closed only when the gateway ends."""
+    """Mark a call that certainly had no effect as retryable. The client is closed only when the gateway ends."""
     if refusal.reason == "CLIENT_CLOSED":
         return Refusal(refusal.code, "SHUTTING_DOWN", "the gateway is shutting down; nothing was done", retryable=True)
     return attrs.evolve(refusal, retryable=True)
 
 
 def _not_allowed(refusal: Refusal) -> Refusal:
-    """The same for every cause, and without the address of the node that refused (K17)."""
+    """Return a fixed refusal, which reveals neither the cause nor the refusing node's address (K17)."""
     return TOKEN_NEEDED if refusal.code is Code.UNAUTHENTICATED else PERMISSION_DENIED
 
 

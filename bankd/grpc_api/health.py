@@ -1,9 +1,7 @@
 """Tell load balancers whether calls would be answered: grpc.health.v1.
 
-All services share one state, because they share one cluster: SERVING while a leader answers a
-linearizable read, NOT_SERVING otherwise, at the start and while the gateway drains. Where callers need a
-token, the gateway has no right to read. Then it is SERVING while a node knows a leader, which the refusal names.
-It is NOT_SERVING, too, once a certificate of the chain that callers see has expired.
+All services share one state, because they share one cluster. It is NOT_SERVING at the start and while the process
+drains. In between, a node sets it from its own readiness, and a gateway from its probe (gateway/probe.py).
 """
 
 import logging
@@ -19,31 +17,32 @@ from bankd.errors import Code
 from bankd.grpc_server.calls import Call, Method, Status
 
 PROBE_INTERVAL_S: Final = 1.0
-TOLD_AT_ONCE: Final = 200  # watchers, in a few milliseconds. Then other work has its turn
+TOLD_AT_ONCE: Final = 200  # so many watchers are told in a few milliseconds; then other work has its turn
 
 SERVICE_NAME: Final = health_pb2.DESCRIPTOR.services_by_name["Health"].full_name
 
-_UNKNOWN: Final = health_pb2.HealthCheckResponse.SERVICE_UNKNOWN  # of a service that is not ours: it never changes
+# The state of a service that is not ours; it never changes.
+_UNKNOWN: Final = health_pb2.HealthCheckResponse.SERVICE_UNKNOWN
 
 
 _log = logging.getLogger("bankd.gateway.health")
 
 
 class HealthService:
-    """Serves Check, List and Watch. Owned by one event loop.
+    """Serves Check, List and Watch. One event loop owns this object.
 
-    Invariant: once closed, the state is NOT_SERVING for ever and there are no watchers.
+    Invariant: once it is closed, the state stays NOT_SERVING and there are no watchers.
     """
 
     def __init__(self, services: tuple[str, ...]) -> None:
         self._services = ("", *services)  # "" is the whole server
         self._status = health_pb2.HealthCheckResponse.NOT_SERVING
-        self._watchers: dict[Call, int] = {}  # and what each was told last
+        self._watchers: dict[Call, int] = {}  # with the state that each was told last
         self._closed = False
         self._logged: bool | None = None
 
     def methods(self) -> Mapping[str, Method]:
-        """List only where the installed library has its messages (1.85 and later)."""
+        """Return the handlers. List is among them only if the installed library has its messages (1.85 and later)."""
         methods = {"Check": self._check, "Watch": self._watch}
         if hasattr(health_pb2, "HealthListResponse"):
             methods["List"] = self._list
@@ -54,7 +53,10 @@ class HealthService:
         return bool(self._status == health_pb2.HealthCheckResponse.SERVING)
 
     async def set_serving(self, serving: bool, why: str = "") -> None:
-        """Change the state and tell the watchers. Does nothing once closed. `why` is for the log, which also gets the first state."""
+        """Change the state and tell the watchers, unless the service is closed.
+
+        The log gets the first state and every change, with `why`.
+        """
         if self._closed:
             return
         self._log_change(serving, why)
@@ -81,7 +83,7 @@ class HealthService:
             _log.info("health_changed serving=%s", str(serving).lower())
 
     async def _tell_watchers(self) -> None:
-        """The state may change meanwhile: each watcher gets the one of now, if it does not know it."""
+        """Send the state to each watcher that does not have it yet. The state may change again meanwhile."""
         watchers = list(self._watchers)
         for start in range(0, len(watchers), TOLD_AT_ONCE):
             for call in watchers[start : start + TOLD_AT_ONCE]:
@@ -126,7 +128,7 @@ class HealthService:
 
 
 def _asked_service(call: Call, body: bytes) -> str | None:
-    """None: the call has failed."""
+    """Return the service that a request names. If the request is malformed, fail the call and return None."""
     try:
         return str(health_pb2.HealthCheckRequest.FromString(body).service)
     except DecodeError:

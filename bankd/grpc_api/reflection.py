@@ -1,8 +1,9 @@
-"""Tell grpcurl, Postman and `buf curl` which methods there are, and how their messages look: gRPC reflection, versions v1 and v1alpha.
+"""Serve gRPC reflection, v1 and v1alpha, which describes methods and messages to grpcurl, Postman and `buf curl`.
 
-Both versions have the same messages. The library has only v1alpha, so v1 is made of it here, under its own name.
+Both versions have the same messages. The library has only v1alpha, so v1 is a renamed copy of it.
 
-Anyone may ask, and one read can have a thousand questions. The library takes long to describe a file, so that is done once.
+Anyone may ask, and one read from a socket can hold a thousand questions. The library takes long to describe a file, so
+each description is cached.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +27,7 @@ V1: Final = V1ALPHA.replace("v1alpha", "v1")
 
 class Reflection:
     def __init__(self, services: Iterable[str]) -> None:
-        """`services` are those that it lists beside its own."""
+        """Reflection lists `services` and its own two."""
         pool, names = _make_pool(), (*services, V1, V1ALPHA)
         self._pool = pool
         self._servicer = reflection.ReflectionServicer(names, pool=pool)
@@ -45,14 +46,14 @@ class Reflection:
         except DecodeError:
             call.fail(Status(Code.INVALID_ARGUMENT, "this is no ServerReflectionRequest"))
             return
-        # One message after the other is both in one.
+        # Concatenated protobuf messages are read as one, with the fields of both.
         call.send(ServerReflectionResponse(original_request=request).SerializeToString() + self._find(request))
 
     def _find(self, request: ServerReflectionRequest) -> bytes:
         if request.HasField("list_services"):
             return self._listed
         if request.WhichOneof("message_request") not in ("file_containing_symbol", "file_by_filename"):
-            return self._describe(request)  # about extensions, which no file here has
+            return self._describe(request)  # it asks about extensions, which no file here has
         try:
             if request.HasField("file_containing_symbol"):
                 symbol = request.file_containing_symbol
@@ -73,7 +74,7 @@ class Reflection:
 
 
 def _make_pool() -> descriptor_pool.DescriptorPool:
-    """What the services are described in, and the details of their errors: grpcurl shows only those that it finds here."""
+    """Return the descriptors of the services and of the error details. grpcurl shows only details that are here."""
     pool = descriptor_pool.DescriptorPool()
     added: set[str] = set()
     for module in (bank_pb2, ledger_pb2, error_details_pb2, health_pb2, reflection_pb2):
@@ -85,7 +86,7 @@ def _make_pool() -> descriptor_pool.DescriptorPool:
 
 
 def _add(pool: descriptor_pool.DescriptorPool, added: set[str], file: FileDescriptor) -> None:
-    """After the files that it needs."""
+    """Add a file to the pool, after the files that it imports."""
     if file.name not in added:
         added.add(file.name)
         for dependency in file.dependencies:

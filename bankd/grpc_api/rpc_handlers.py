@@ -1,7 +1,7 @@
-"""The gRPC methods of the bank: each takes raw bytes, and answers with raw bytes or an error with details.
+"""Handle the unary gRPC methods of the bank. Each takes raw bytes, and answers with raw bytes or a detailed error.
 
-The handlers parse requests themselves, so that bytes which are no request get INVALID_ARGUMENT with details (K5). Every call passes through
-`RpcHandlers.handle`, which gives each one a deadline and each error its details.
+The gRPC server does not parse requests, so that malformed bytes get INVALID_ARGUMENT with details (K5). Every call
+passes through `RpcHandlers.handle`, which gives it a deadline and adds the details to its error.
 
 Invariant: at most `in_flight_max` writes are in flight, and as many reads. A further call is refused before anything is
 sent. Writes that wait for a quorum take no room from reads (K13).
@@ -46,7 +46,7 @@ TIMEOUT_S_DEFAULT: Final = 5.0  # for a caller without a deadline: one failover 
 
 # A caller's own gRPC library reports DEADLINE_EXCEEDED at the deadline, without details. Giving up a
 # little earlier lets the answer that names the outcome arrive first.
-REPLY_SHARE: Final = 0.1  # of the time left
+REPLY_SHARE: Final = 0.1  # the part of the remaining time that is kept for the answer
 REPLY_MARGIN_S_MAX: Final = 0.25
 TIMEOUT_S_MIN: Final = 0.001
 
@@ -55,15 +55,16 @@ OVERLOAD_RETRY_AFTER_MS: Final = 200
 BEARER: Final = b"bearer "
 TOKEN_EXPOSED: Final = attrs.evolve(
     UNAUTHENTICATED,
-    message="this token was sent in plain text: replace it, and use an address with TLS (listen.grpc_tls, or gateway.listen_tls)",
+    message="this token was sent in plain text: replace it, and use an address with TLS "
+    "(listen.grpc_tls, or gateway.listen_tls)",
 )
 
-# Of request bodies that are held at once, for writes and for reads each: 70 of the largest batches.
+# The limit for the request bodies in memory, for writes and for reads each. It fits 70 of the largest batches.
 HELD_BYTES_MAX: Final = 256 * 2**20
 
 
 class BankCalls(Protocol):
-    """What the handlers call: `connections.CallerConnections`, or `node_calls.NodeCalls` in a node."""
+    """The backend of the handlers: `CallerConnections` in a gateway, or `NodeCalls` in a node."""
 
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str, host: str) -> Forget: ...
 
@@ -99,11 +100,12 @@ class _InFlight:
 
 
 class RpcHandlers:
-    """The unary handlers of both services. Owned by one event loop."""
+    """The unary handlers of both services. One event loop owns this object."""
 
     def __init__(self, bank: BankCalls, *, in_flight_max: int, held_bytes_max: int = HELD_BYTES_MAX) -> None:
-        self.answered: defaultdict[tuple[Method, str], int] = defaultdict(int)  # with "ok" or the reason of an error
-        self.durations = Histogram()  # of those
+        # By method and "ok" or the error's reason.
+        self.answered: defaultdict[tuple[Method, str], int] = defaultdict(int)
+        self.durations = Histogram()  # the durations of the answered calls
         self.bank = bank
         self.in_flight_max = in_flight_max
         self._writes = _InFlight("writes", in_flight_max, held_bytes_max, Places(in_flight_max))
@@ -153,9 +155,10 @@ class RpcHandlers:
 
 @attrs.define(eq=False)
 class _Waiting:
-    """The place that a call has until it is answered, or its caller waits no more.
+    """The place that a call holds until it is answered or its caller stops waiting.
 
-    `call` and `forget` lead back to this object, and are kept only so long. Otherwise the request would wait for the garbage collector.
+    `call` and `forget` refer back to this object, so they are cleared then. Otherwise the request would stay in memory
+    until the garbage collector runs.
     """
 
     _handlers: RpcHandlers
@@ -181,7 +184,10 @@ class _Waiting:
 
 
 def token_of(call: Call) -> str | None:
-    """The caller's token, or "". None: anyone could read it on its way, and the call has failed."""
+    """Return the caller's token, or "" if it has none.
+
+    If others could read the token on its way, fail the call and return None.
+    """
     value = call.fields.get(b"authorization")
     token = "" if value is None else bearer_token(value)
     if not (call.is_readable and token.startswith(TOKEN_START)):
@@ -191,13 +197,16 @@ def token_of(call: Call) -> str | None:
 
 
 def bearer_token(value: bytes) -> str:
-    """The token in `authorization: Bearer TOKEN` (RFC 6750); "" if there is none. Several make one that no node knows."""
+    """Return the token in `authorization: Bearer TOKEN` (RFC 6750), or "" if there is none.
+
+    Several such fields yield a token that no node knows.
+    """
     is_token = value[: len(BEARER)].lower() == BEARER
     return value[len(BEARER) :].strip().decode("ascii", "replace") if is_token else ""
 
 
 def timeout_s(left_s: float | None) -> float:
-    """How long a call may take whose caller waits for `left_s` more seconds; None: no deadline was given."""
+    """Return how long a call may take if its caller waits `left_s` more seconds. None means no deadline."""
     if left_s is None:
         return TIMEOUT_S_DEFAULT
     if left_s * REPLY_SHARE > REPLY_MARGIN_S_MAX:

@@ -1,4 +1,4 @@
-"""The gRPC server of the bank, with all its services: in a process of its own (serve.py), or in a node (node_server.py)."""
+"""Put the gRPC server of the bank together, for a gateway (gateway/serve.py) or a node (node/grpc/server.py)."""
 
 import logging
 import resource
@@ -27,16 +27,15 @@ from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large
 
-# A larger request gets RESOURCE_EXHAUSTED, and a smaller one INVALID_ARGUMENT, each with the limit in the message (K16).
+# A request that is too large gets RESOURCE_EXHAUSTED above this size, and INVALID_ARGUMENT up to it. Both errors name
+# the limit (K16).
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
-CONNECTIONS_MAX: Final = 10_000  # of callers, at each of the two addresses
-STRANGERS_SHARES: Final = 2  # of the memory, for connections without rights
+CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses
+STRANGERS_SHARES: Final = 2  # the shares of the memory for connections without rights
 # Connections with TLS may take 8 shares. One was measured to take 31 KiB, and 86 KiB after large messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
-FILES_RESERVED: Final = (
-    512  # of those that the process may open: for its connections to the nodes, its pages, and itself
-)
+FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes, the pages and the process itself
 
 TOO_SLOW: Final = Refusal(
     Code.UNAVAILABLE,
@@ -73,9 +72,11 @@ def make_server(
     held_bytes_max: int = 2 * SHARE_BYTES_MAX,
     turns: Turns = NoTurns(),  # noqa: B008
 ) -> GrpcServer:
-    """All services, on no port yet. `on_received` sends the calls that have come together. At most `open_bytes_max` are for calls that have come,
-    and `held_bytes_max` for answers that their clients do not take. `share_bytes` is a share of the process's memory
-    (bankd/node/io/buffers.py). `find_standing` gets the token of a call, or "".
+    """Return a server with all services, which listens on no port yet.
+
+    `on_received` sends the calls that have arrived together. `open_bytes_max` limits the memory for calls that have
+    arrived, and `held_bytes_max` that for answers which their clients do not read. `share_bytes` is one share of the
+    process's memory (process/memory.py). `find_standing` gets the token of a call, or "".
     """
     bank = rpc_handlers.methods()
     if is_on():
@@ -109,7 +110,7 @@ def make_server(
 
 
 def _connections_max() -> int:
-    """For a process that opens hardly any other files."""
+    """Return the limit of connections for a process that opens hardly any other files."""
     open_files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(min(CONNECTIONS_MAX, (open_files_max - FILES_RESERVED) // 2), 1)
 
@@ -122,10 +123,12 @@ def refuse_size(size_bytes: int) -> Status:
 def listen(
     server: GrpcServer, *, plain: tuple[str, str], encrypted: tuple[str, str], certificate: ServerCertificate | None
 ) -> None:
-    """Listen for callers in plain text and with TLS. Each has its key in the configuration, and the address: "" means none.
+    """Listen for callers in plain text and with TLS.
+
+    `plain` and `encrypted` each have the key in the configuration and the address, which is "" if there is none.
 
     Raises:
-      AddressUnusable: with the reason and what to do.
+      AddressUnusable: an address cannot be used. The message says why, and what to do.
     """
     (plain_key, plain_address), (tls_key, tls_address) = plain, encrypted
     if plain_address:

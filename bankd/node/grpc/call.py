@@ -70,7 +70,7 @@ class Call(RetryState):
         return to_refusal(error)
 
     def _find_id(self) -> str:
-        """Return the id of a transfer or of a batch's first row, or "" for other calls. This is slow for a large batch."""
+        """Return the id of a transfer or of a batch's first row, else "". This is slow for a large batch."""
         match decode_request(self.method, self.body):
             case Write(command=SubmitTransfers(tx_ids=tx_ids)):
                 return tx_ids[0]

@@ -1,16 +1,18 @@
 """Make the calls of gRPC clients on the node of this process.
 
-A call reaches the node as it would over a connection of the node's own protocol (`bankd/node/tasks/requests.py`), but without a socket. So the
-same rights, limits and answers apply, and a follower forwards writes to the leader.
+A call enters the node through a `Session` (node/tasks/session.py), as calls of the framed protocol do. So the same
+rights, limits and answers apply, and a follower forwards writes to the leader.
 
-The client of a gateway process sends a call again while there is no leader, or after an answer was lost. Here this is done by the same rules
-(`bankd/client/core/client.py`): within the caller's time, with the same id, and a call whose outcome is not known ends with an error that says so.
+gRPC clients know nothing of leaders. So a call is tried again here, with the same id and within the caller's time,
+while there is no leader or after its answer was lost. The client's `RetryState` decides whether and when, and whether a
+call without a result ends as "not done" or as "unknown". This module only schedules the tries.
 
-Writes reach the node in groups (write_groups.py). The transfers or balances that one caller asks for together are one request (bundles.py).
-Later tries go alone, so a call that is refused gets a refusal of its own.
+Writes reach the node in groups (write_groups.py). The transfers or balances that one caller asks for together are one
+request (bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
 
-Writes that wait for a leader are not tried before there is one. Calls that wait are then tried in slices, between which all other tasks of the
-node run: after a failure there may be thousands, and the heartbeats of a new leader must not wait for them.
+A write that waits for a leader is not tried before there is one. The waiting calls are then tried in slices, and all
+other tasks of the node run between two slices. After a failure there may be thousands of calls, and the heartbeats of a
+new leader must not wait for them.
 """
 
 from collections import defaultdict
@@ -42,20 +44,20 @@ from bankd.node.monitor.health import STARTING, Health
 from bankd.tracing.setup import is_on
 from bankd.wire.methods import WRITES, Method
 
-CALLERS_MAX: Final = 1000  # then those without a call in progress are forgotten
-TIMER_S: Final = 0.005  # between two looks at the calls that wait for a time
-TIMER_S_PER_CALL: Final = 5e-6  # and some more, many times what a look takes
-LEADER_S: Final = 0.02  # between two looks for a leader
+CALLERS_MAX: Final = 1000  # beyond so many, callers without a call in progress are forgotten
+TIMER_S: Final = 0.005  # the shortest time between two checks of the waiting calls
+TIMER_S_PER_CALL: Final = 5e-6  # added for each call; many times what checking one takes
+LEADER_S: Final = 0.02  # the time between two checks for a leader
 
 Together = Callable[[Callable[[], None]], None]
 T = TypeVar("T")
 
 
 class NodeCalls:
-    """Owned by one event loop. The node may restart within its process meanwhile."""
+    """The gRPC calls in progress. One event loop owns this object, and it outlasts a restart of the node."""
 
     def __init__(self, health: Health, together: Together) -> None:
-        """`health` knows the node. `together` runs what answers several calls."""
+        """`health` knows the present node. `together` runs a function that answers several calls."""
         self._health = health
         self._together = together
         self._node: Node | None = None
@@ -64,11 +66,11 @@ class NodeCalls:
         self._last_number = 0
         self._make_id = IdSource(urandom, time_ns).make
         self._backoff = Backoff(RetryPolicy(), urandom)
-        self._due_s = inf  # when a call is due
+        self._due_s = inf  # when the next call must be tried or ended
         self._wake_s = inf
-        self._lost_leader = False  # and no write was answered since
+        self._lost_leader = False  # the leader was lost, and no write was answered since
         self._groups = WriteGroups()
-        self._unbundled: defaultdict[Caller, list[Call]] = defaultdict(list)  # since the last flush
+        self._unbundled: defaultdict[Caller, list[Call]] = defaultdict(list)  # first tries since the last flush
         self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
         self._is_answering = False
@@ -79,9 +81,10 @@ class NodeCalls:
     def begin(
         self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str = "", host: str = ""
     ) -> Forget:
-        """Start a call, which reaches the node with the next `flush`. `answer` gets the response's bytes, or why there is none, now or later.
+        """Start a call, which reaches the node with the next `flush`.
 
-        Returns what to call when the caller waits no more. A write that the node has may still take effect, once.
+        `answer` gets the response's bytes or a refusal, now or later. Return the function to call when the caller stops
+        waiting. A write that the node already has may still take effect then, at most once.
         """
         self.follow_node()
         now_s, is_write = self._clock(), method in WRITES
@@ -101,12 +104,16 @@ class NodeCalls:
         return partial(self._end, call)
 
     def flush(self) -> None:
-        """Let the node handle the calls that have come together. Not while it answers others: it is in the middle of a turn then."""
+        """Let the node handle the calls that have arrived together.
+
+        While the node is answering other calls it is in the middle of a turn, so this is left to `run` then.
+        """
         node = self._node
         if self._is_answering:
             self._woken.set()
         elif node is not None and node.replica.has_read_round and not self._groups.next.count:
-            # Reads would only wait for the next round. What ends the present one arrives soon, and they are submitted together with that.
+            # These reads would only wait for the next read round. The message that ends the present round arrives soon,
+            # and they are submitted together with it.
             self._send_bundles()
             self._wake_by(self._clock() + TIMER_S)
         else:
@@ -133,7 +140,7 @@ class NodeCalls:
         return self._lost_leader
 
     async def run(self) -> None:
-        """Until cancelled, end calls whose time is over, and try those that wait for that."""
+        """End the calls whose time is over, and try waiting calls when they are due, until cancelled."""
         while True:
             with trio.CancelScope(deadline=self._wake_s):
                 await self._woken.wait()
@@ -143,8 +150,10 @@ class NodeCalls:
                 self._woken.set()
 
     def _attempt(self, work: Callable[[Call, T], None], call: Call, argument: T) -> None:
-        """An exception ends the call that caused it, with an error that says whether it may have taken effect. The node and all other
-        calls continue."""
+        """Do some work for a call. An exception ends only that call; the node and all other calls continue.
+
+        The call's error says whether it may have taken effect.
+        """
         try:
             work(call, argument)
         except Exception:
@@ -159,7 +168,7 @@ class NodeCalls:
         self._groups.held[call] = None
 
     def _release(self, slice_: "_Slice") -> None:
-        """After a group is answered, the writes that were held are the next one."""
+        """Make the next group of the writes that were held, as far as there is room for it."""
         why_not = self._why_no_write()
         while self._groups.can_release and slice_.has_time:
             call, _ = self._groups.held.popitem(last=False)
@@ -176,14 +185,14 @@ class NodeCalls:
         return None if has_leader else refusals.not_leader(None)
 
     def _number(self, call: Call) -> None:
-        """Each try has a number of its own, so that a late answer to another one is not taken for this one's."""
+        """Give the next try a new number, so that a late answer to an earlier try is not taken for its answer."""
         self._calls.pop(call.number, None)
         self._last_number += 1
         call.number = self._last_number
         self._calls[call.number] = call
 
     def _try(self, call: Call, now_s: float) -> None:
-        if call.deadline_s <= now_s:  # sent now, a write could take effect although its time is over
+        if call.deadline_s <= now_s:  # if it were sent now, a write could take effect after its deadline
             self._end(call)
             self._fail(call, late_error)
             return
@@ -210,22 +219,24 @@ class NodeCalls:
                     self._attempt(_send_on, call, caller)
 
     def _bundle(self, caller: Caller, tried: Sequence[Call]) -> list[Call]:
-        """Send as many as possible in bundles, and return the others."""
+        """Send as many calls as possible in bundles, and return the others."""
         waiting = [call for call in tried if call.number in self._calls]
         alone: list[Call] = []
         for first in range(0, len(waiting), BUNDLE_CALLS_MAX):
             calls = waiting[first : first + BUNDLE_CALLS_MAX]
             try:
                 alone += caller.send_bundle(calls) if len(calls) > 1 else calls
-            except Exception:  # it shall end only the call that causes it
+            except Exception:  # the calls are retried alone, so only the one that causes this fails
                 our_fault()
                 for call in calls:
                     self._refused(call, refusals.outcome_unknown(None), self._clock())
         return alone
 
     def follow_node(self) -> None:
-        """Notice that the node has restarted within its process. It loses its calls, as over a connection that breaks. Also called while there
-        are none, because the old node's memory is free only after that."""
+        """Notice if the node has restarted within its process. It loses its calls then, like a connection that breaks.
+
+        This is also called while there are no calls, because the old node's memory is freed only afterwards.
+        """
         node = self._health.node
         if node is not self._node:
             self._node, self._callers, self._bundled_balances = node, {}, CallCount()
@@ -236,9 +247,10 @@ class NodeCalls:
                     self._refused(call, STARTING, self._clock())
 
     def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> Caller | None:
-        """Return None for an unknown token. Anyone can make up many of them, so nothing is kept for these.
+        """Make a caller, or return None for an unknown token. Anyone can make up tokens, so none of those is kept.
 
-        Writes have a connection of their own: a node takes none on a connection whose reads wait for long answers.
+        Writes get a `Caller` of their own, because the node takes no writes from a session that is congested by reads
+        with long answers.
         """
         name, rights = node.access.find_caller(token)
         if token and rights is not None and rights() is None:
@@ -250,7 +262,7 @@ class NodeCalls:
         return caller
 
     def _take(self, answers: Iterable[NodeAnswer]) -> None:
-        """The node has answered."""
+        """Take answers of the node, which is in the middle of a turn."""
         self._is_answering = True
         try:
             self._together(partial(self._take_answers, answers))
@@ -260,7 +272,7 @@ class NodeCalls:
     def _take_answers(self, answers: Iterable[NodeAnswer]) -> None:
         for number, part in answers:
             call = self._calls.get(number)
-            if call is not None:  # otherwise its caller waits no more, or it was sent again
+            if call is not None:  # otherwise its caller has stopped waiting, or it was sent again
                 self._attempt(self._take_answer, call, part)
 
     def _take_answer(self, call: Call, part: Part) -> None:
@@ -271,7 +283,7 @@ class NodeCalls:
             call.answer(answer)
         elif part is not None:
             self._refused(call, part, self._clock())
-        else:  # its bundle had no answer for it
+        else:  # its bundle had no answer for it, and it has had no effect
             self._leave_group(call)
             call.is_sent = False
             self._try(call, self._clock())
@@ -329,7 +341,7 @@ class NodeCalls:
         self._release(slice_)
 
     def _do_due(self, slice_: "_Slice") -> float:
-        """End calls whose time is over, and try those again whose pause is over. Return when to look again."""
+        """End the calls whose time is over, and retry those whose pause is over. Return when to check again."""
         now_s, why_not = slice_.now_s, self._why_no_write()
         for call in list(self._calls.values()):
             if call.deadline_s <= now_s:
@@ -351,7 +363,7 @@ class NodeCalls:
 
 
 class _Slice:
-    """A short time for calls that wait, after which all other tasks have their turn."""
+    """A short time for work on waiting calls, after which all other tasks have their turn."""
 
     def __init__(self) -> None:
         self.now_s = trio.current_time()
@@ -366,7 +378,7 @@ def _send_on(call: Call, caller: Caller) -> None:
 
 
 def _waits_for_end_of(why_not: Refusal, call: Call) -> bool:
-    """Whether it is of no use to try a call while no write reaches a leader. Some reads need none."""
+    """Return whether trying a call is useless while no write reaches a leader. Some reads need no leader."""
     return call.method in WRITES or (call.refusal is not None and call.refusal.reason == why_not.reason)
 
 

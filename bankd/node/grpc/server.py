@@ -1,12 +1,14 @@
-"""Serve gRPC in a node, at `listen.grpc` and `listen.grpc_tls`: the services of the gateway, in the event loop of the node.
+"""Serve the gRPC services in a node's own event loop, at `listen.grpc` and `listen.grpc_tls`.
 
-A lone call is answered sooner than by a gateway: no second process has to be woken for it. Clients are read in turns (`bankd/node/io/fair_queue.py`),
-so a flood of calls delays neither heartbeats nor other clients.
+A node answers a lone call sooner than a gateway does, because no second process has to wake up. Clients are read in
+turns (node/io/fair_queue.py), so a flood of calls delays neither heartbeats nor other clients.
 
-The ports are open as long as the process runs. Calls that come while the node reads its data wait, within their time.
+The ports are open as long as the process runs. Calls that arrive while the node reads its data wait until their
+deadline at most.
 
-Shutdown, in order: the health turns NOT_SERVING, `gateway.drain_delay` passes, clients are told to connect elsewhere, their calls are answered
-within `limits.drain_timeout`, and then the node shuts down as one without gRPC does.
+A shutdown has these steps: the health turns NOT_SERVING, `gateway.drain_delay` passes, clients are told to connect
+elsewhere, and their calls are answered within `limits.drain_timeout`. Then the node shuts down as one without gRPC
+does.
 """
 
 import logging
@@ -38,19 +40,21 @@ from bankd.process.memory import read_share_bytes
 from bankd.status import SecurityStatus
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat
-RECEIVE_BYTES: Final = 8 * 1024  # of one read: some eighty calls, which take a few milliseconds
-ELECTION_SHARE: Final = 8  # the part of both while writes wait for a leader
-CERTIFICATE_INTERVAL_S: Final = 5.0  # between two looks at its files
-HELD_BYTES_MAX: Final = 64 * 2**20  # of writes, reads, open calls and unread answers: the ledger needs the memory
-LAST_ANSWERS_S_MAX: Final = 1.0  # for the answers of calls that did not end in time
+RECEIVE_BYTES: Final = 8 * 1024  # the size of one read: some eighty calls, which take a few milliseconds
+ELECTION_SHARE: Final = 8  # both of the above are divided by this while writes wait for a leader
+CERTIFICATE_INTERVAL_S: Final = 5.0  # the time between two checks of the certificate's files
+# The limit for each of writes, reads, open calls and unread answers. The ledger needs the rest of the memory.
+HELD_BYTES_MAX: Final = 64 * 2**20
+LAST_ANSWERS_S_MAX: Final = 1.0  # the time to send the errors of calls that did not end in time
 
 _log = logging.getLogger("bankd.gateway.node_server")
 
 
 class CallerTurns(FairQueue):
-    """The turns of gRPC clients. A call takes a few times as long as one of the nodes' own protocol, so a slice is longer.
+    """The turns of gRPC clients. Their slice is longer, as a call takes a few times as long as a framed one.
 
-    Not while writes wait for a leader: an election takes many passes of all tasks, and thousands of calls may come meanwhile.
+    The slice is short while writes wait for a leader: an election takes many passes of all tasks, and thousands of
+    calls may arrive meanwhile.
     """
 
     receive_bytes = RECEIVE_BYTES
@@ -72,10 +76,10 @@ async def serve_with_grpc(
     *,
     on_started: Callable[[Node], None] = lambda node: None,
 ) -> None:
-    """Do what `node.serve.serve` does, and serve gRPC.
+    """Run a node as `node.serve.serve` does, and serve gRPC beside it.
 
     Raises:
-      AddressUnusable: an address for gRPC is taken, or no address of this machine.
+      AddressUnusable: an address for gRPC is taken, or does not belong to this machine.
       CertificateUnusable: the certificate names no host.
     """
     server = _NodeServer(config, environment)
@@ -143,12 +147,12 @@ class _NodeServer:
         )
 
     def metrics(self) -> Iterable[Any]:
-        from bankd.grpc_api.metrics import gateway_metrics  # loads the libraries of the pages
+        from bankd.grpc_api.metrics import gateway_metrics  # this loads the libraries of the pages
 
         return gateway_metrics(self._handlers, self._health)
 
     def listen(self) -> None:
-        """Raises AddressUnusable."""
+        """Open the gRPC ports. Raises AddressUnusable."""
         own = self._config.listen
         plain, encrypted = ("listen.grpc", own.grpc), ("listen.grpc_tls", own.grpc_tls)
         listen(self._server, plain=plain, encrypted=encrypted, certificate=self._certificate)
@@ -162,7 +166,7 @@ class _NodeServer:
             tasks.start_soon(self._follow_node)
 
     async def drain(self, shutdown: trio.Event, drained: trio.Event) -> None:
-        """After `shutdown`, answer all calls, and set `drained`."""
+        """Wait for `shutdown`, answer all calls, and set `drained`."""
         await shutdown.wait()
         self.node_health.is_stopping = True
         await self._health.close()
@@ -176,7 +180,10 @@ class _NodeServer:
         drained.set()
 
     async def refresh_certificate(self, reload: AutoResetEvent, others: AutoResetEvent) -> None:
-        """Load the certificate again when its files have changed: after `reload` immediately. That is passed on to `others`."""
+        """Load the certificate again whenever its files change, until cancelled.
+
+        `reload` causes a check immediately, and is passed on to `others`.
+        """
         while True:
             with trio.move_on_after(CERTIFICATE_INTERVAL_S if self._certificate else inf) as waiting:
                 await reload.wait()
@@ -186,7 +193,10 @@ class _NodeServer:
                 await trio.to_thread.run_sync(self._certificate.refresh, abandon_on_cancel=True)
 
     async def _follow_node(self) -> None:
-        """Pass on the node's health. An election takes less than a second mostly, so a failure counts at the second look."""
+        """Pass the node's health on to the health service.
+
+        Most elections take less than a second, so a failure counts only if two checks in a row find it.
+        """
         before = ""
         async for _ in periodic(PROBE_INTERVAL_S):
             self._calls.follow_node()

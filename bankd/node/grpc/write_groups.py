@@ -1,7 +1,7 @@
 """Let the writes of many gRPC callers share few log entries.
 
-Writes that come together are a group. While GROUPS_MAX groups wait for their answers, further writes are held, and become the next group. So a
-lone caller never waits for others.
+Writes that arrive together are a group. While GROUPS_MAX groups wait for their answers, further writes are held, and
+become the next group. A lone caller never waits for others.
 """
 
 from collections import OrderedDict
@@ -10,7 +10,7 @@ from typing import Final
 from bankd.node.grpc.call import Call, Group
 
 GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
-GROUP_WRITES_MAX: Final = 256  # of those that were held for it
+GROUP_WRITES_MAX: Final = 256  # held writes join a group only up to this size
 
 
 class WriteGroups:
@@ -34,12 +34,12 @@ class WriteGroups:
         self.next.count += 1
 
     def close_next(self) -> None:
-        """The node gets the next group, which is not empty."""
+        """Note that the node gets the next group now. That group must not be empty."""
         self._waiting += 1
         self.next = Group()
 
     def leave(self, call: Call) -> bool:
-        """The node has answered a call, or its caller waits no more. Return whether that makes room for writes that are held."""
+        """Remove a call that was answered or given up. Return whether that makes room for writes that are held."""
         group, call.group = call.group, None
         if group is None:
             return False
