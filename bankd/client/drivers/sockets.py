@@ -73,8 +73,6 @@ class Sockets:
 
     def acquire(self, timeout_s: float) -> None:
         """Wait until no other thread is in a call. The caller must release `lock`. Raises DeadlineExceeded."""
-        if self.lock.acquire(blocking=False):  # the usual case, and cheaper without a timeout
-            return
         if not self.lock.acquire(timeout=max(min(timeout_s, threading.TIMEOUT_MAX), 0.0)):
             raise lock_timeout()
 
