@@ -6,8 +6,9 @@ a tenth of the event loop's time, and everyone else waits:
 - It makes one page at a time, in pieces if it is long, and after each it pauses for nine times as long as that took.
 - It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting
   for a request the longest.
-- A connection that has shown no rights is replaced first, whatever it is doing. After STRANGER_S_MAX it gets no
-  more answers.
+- A connection that has shown no rights is replaced first, whatever it is doing. It must ask within STRANGER_S_MAX.
+  After that it gets one more answer, which says that the connection ends. Closing it without a word would fail the
+  probe that a load balancer sends at the same moment.
 """
 
 import logging
@@ -39,6 +40,7 @@ PAUSES: Final = 9  # times what a page took, or a piece of it
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 STRANGER_S_MAX: Final = 10.0
+PROBE_S_MAX: Final = 25.0  # more for that last request; together they are no usual interval between probes
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
 TOO_MANY_STREAMS: Final = Refusal(
@@ -97,7 +99,7 @@ class HttpServer:
             await anyio.aclose_forcefully(stream)
 
     async def _converse(self, stream: ByteStream, place: anyio.CancelScope) -> None:
-        leaves_s = anyio.current_time() + STRANGER_S_MAX
+        leaves_s = asks_by_s = anyio.current_time() + STRANGER_S_MAX
         context, owner = self._tls_context(), None
         if context is not None:
             with anyio.move_on_after(HANDSHAKE_S_MAX) as patience:
@@ -117,18 +119,18 @@ class HttpServer:
         connection = HttpConnection(stream)
         while True:
             request = None
-            if place not in self._strangers:
-                with self._wait(REQUEST_S_MAX):
-                    request = await connection.receive()
-            elif anyio.current_time() < leaves_s:
-                with anyio.CancelScope(deadline=leaves_s):
-                    request = await connection.receive()
+            with anyio.CancelScope(deadline=asks_by_s) if place in self._strangers else self._wait(REQUEST_S_MAX):
+                request = await connection.receive()
             if request is None:
                 return
             rights = await self._rights(request, owner)
             if rights is not None:
                 self._strangers.pop(place, None)
-            await self._respond(connection, request, await self._answer(request, owner, rights))
+            response = await self._answer(request, owner, rights)
+            if place in self._strangers and anyio.current_time() >= leaves_s:
+                response = attrs.evolve(response, headers=(*response.headers, ("connection", "close")))
+            await self._respond(connection, request, response)
+            asks_by_s = leaves_s + PROBE_S_MAX
 
     @contextmanager
     def _wait(self, timeout_s: float) -> Iterator[anyio.CancelScope]:

@@ -157,9 +157,10 @@ async def test_connection_without_rights_has_little_time_however_often_it_asks(a
     async with serving() as visitors:
         stranger, scraper = visitors.connect(), visitors.connect()
         await scraper.get("/secret", token="op")
-        for _ in range(3):
-            assert (await stranger.get("/open")).status == 200
-            await trio.sleep(0.4 * STRANGER_S_MAX)
+        for announced in (None, None, "close"):
+            answer = await stranger.get("/open")
+            assert (answer.status, answer.headers.get("connection")) == (200, announced)
+            await trio.sleep(0.6 * STRANGER_S_MAX)
         with trio.fail_after(0.1), pytest.raises(anyio.EndOfStream):
             await stranger.stream.receive()
         await trio.sleep(REQUEST_S_MAX / 2)
