@@ -134,15 +134,19 @@ class Connection:
 
         The node reads from a client again when all of its requests are handled.
         """
+        turns = self._received.turns
         for _ in range(min(len(self._requests), TURN_REQUESTS_MAX)):
             if self.peer is None and self.sender.congested and self._has_no_room:
                 break
             frame = self._requests.popleft()
             self.request_bytes -= len(frame.body)
-            if frame.kind is REQUEST:
-                self._take_request(frame)
-            else:
+            if frame.kind is not REQUEST:
                 self._trace = frame
+            elif frame.flags & FLAG_SKIPPED:
+                denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
+                self._session.take(self._call_in(frame), turns.now_s, denied)
+            else:
+                self._session.take(self._call_in(frame), turns.now_s)
         self._received.unsent[self.sender] = None
         if not self._requests:
             self._reader.resume()
@@ -168,12 +172,6 @@ class Connection:
         """Whether the connection is congested, unless that is because writes stall."""
         sender = self.sender
         return sender.congested and not (sender.writes_stall and sender.congested_by_writes)
-
-    def _take_request(self, frame: Frame) -> None:
-        denied = None
-        if frame.flags & FLAG_SKIPPED:
-            denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
-        self._session.take(self._call_in(frame), self._received.turns.now_s, denied)
 
     def _call_in(self, frame: Frame) -> IncomingCall:
         trace = self._trace.body if self._trace is not None and self._trace.call_id == frame.call_id else None

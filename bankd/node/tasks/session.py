@@ -136,25 +136,32 @@ class Session:
 
     def _admit(self, call: IncomingCall, request: Request, places: Places) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
-        note, room = self._follow(call)[0], answer_bytes(request)
-        self.replies.expect_answer(room, call.method in WRITES)
-        places.take(self.replies.caller)
+        replies, method, room = self.replies, call.method, answer_bytes(request)
+        note = None if call.trace is None and method not in ADMINISTRATIVE else self._follow(call)[0]
+        replies.expect_answer(room, method in WRITES)
+        places.take(replies.caller)
         # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
-        rights = None if call.method in LEADER_ONLY else self._rights
-        return PendingCall(self.replies, call.call_id, call.method, request, room, note, rights)
+        rights = None if method in LEADER_ONLY else self._rights
+        return PendingCall(replies, call.call_id, method, request, room, note, rights)
 
     def _submit(self, call: PendingCall, deadline_ns: int) -> None:
-        """Queue a call for the loop, or answer it if that needs no turn of the loop."""
+        """Queue an admitted call for the loop."""
+        node, request = self._node, call.request
+        calls = node.receiver.calls
+        if isinstance(request, Write):
+            calls.append(WriteCall(call, request.command, request.raw, deadline_ns, node.replica.versions.now))
+        elif not isinstance(request, Read):
+            self._submit_cluster_call(call, deadline_ns)
+        elif not request.wait_ms:
+            calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
+        elif (read := node.wait_for_change(call, request, deadline_ns)) is not None:
+            calls.append(read)
+
+    def _submit_cluster_call(self, call: PendingCall, deadline_ns: int) -> None:
+        """Queue a call about the cluster for the loop, or answer it if that needs no turn of the loop."""
         node, request = self._node, call.request
         calls = node.receiver.calls
         match request:
-            case Write():
-                calls.append(WriteCall(call, request.command, request.raw, deadline_ns, node.replica.versions.now))
-            case Read():
-                if not request.wait_ms:
-                    calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
-                elif (read := node.wait_for_change(call, request, deadline_ns)) is not None:
-                    calls.append(read)
             case GetDigest():
                 calls.append(DigestCall(call, request.index, deadline_ns))
             case TransferLeadership():
