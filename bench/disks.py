@@ -18,10 +18,8 @@ from bankd.demo.local_cluster import LocalCluster
 
 SYNC_S: Final = 0.0002
 MEMORY: Final = Path("/dev/shm")
-WITH_FIXED_SPEED_DISK: Final = (
-    "env", f"PYTHONPATH={os.pathsep.join([str(Path(__file__).parent / 'fixed_speed_disk'), str(Path(__file__).parents[1])])}",
-    f"FIXED_SYNC_S={SYNC_S}",
-)  # fmt: skip
+_PYTHONPATH: Final = os.pathsep.join([str(Path(__file__).parent / "fixed_speed_disk"), str(Path(__file__).parents[1])])
+WITH_FIXED_SPEED_DISK: Final = ("env", f"PYTHONPATH={_PYTHONPATH}", f"FIXED_SYNC_S={SYNC_S}")
 MEASURE: Final = """
 import sys, pathlib
 from bench.machine_speed import fdatasync_latencies_s

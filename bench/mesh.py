@@ -149,7 +149,10 @@ class Scales(Watcher):
 
 
 def bytes_lines(sizes: Sequence[int], minutes: int, options: MeshOptions, seed: int) -> Iterator[str]:
-    yield f"{'members':>7}{'letters/s':>12}{'bytes/s':>12}{'a letter':>12}{'heaviest':>12}    each member, nothing happens"
+    yield (
+        f"{'members':>7}{'letters/s':>12}{'bytes/s':>12}{'a letter':>12}{'heaviest':>12}"
+        "    each member, nothing happens"
+    )
     for size in sizes:
         lab, scales = Lab(size, seed, options), Scales()
         lab.around.watchers = (scales,)
@@ -219,7 +222,10 @@ def live_through(trouble: Trouble, lifeguard: bool, seed: int) -> tuple[int, int
 
 def trouble_lines(hours: int, jobs: int, seed: int) -> Iterator[str]:
     """Each hour is lived by a mesh of its own. Troubles that have no goal get a tenth of the hours."""
-    yield f"{'members':>7}  {'one of them':<22}{'Lifeguard':<10}{'hours':>6}{'suspicions':>12}{'it is dead':>12}{'others are':>12}"
+    yield (
+        f"{'members':>7}  {'one of them':<22}{'Lifeguard':<10}{'hours':>6}{'suspicions':>12}"
+        f"{'it is dead':>12}{'others are':>12}"
+    )
     with ProcessPoolExecutor(jobs) as pool:
         for trouble, lifeguard in product((GOAL, *OTHERS), (True, False)):
             lived = hours if trouble is GOAL else max(hours // 10, 1)

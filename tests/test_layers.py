@@ -201,7 +201,9 @@ def allowed(unit, name):
 
 
 def impurities(tree, excused):
-    """What a pure module must not hold besides imports: anything async, and calls that reach the world or the process."""
+    """What a pure module must not hold besides imports: anything async, and calls that reach the world or
+    the process.
+    """
     for node in ast.walk(tree):
         if isinstance(node, ast.AsyncFunctionDef | ast.AsyncFor | ast.AsyncWith | ast.Await):
             yield f"line {node.lineno}: async code"

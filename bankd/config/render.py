@@ -42,7 +42,8 @@ def reference_page() -> str:
 def section_of_page(name: str, section: type, keys: Iterable[str]) -> str:
     assert section.__doc__ is not None, f"[{name}] is not described"
     rows = "".join(row_of_page(key, SETTINGS[key]) for key in keys)
-    return f"\n## [{name}]\n\n{section.__doc__}\n\n| key | value | default | meaning |\n|---|---|---|---|\n{rows}"
+    about = " ".join(section.__doc__.split())
+    return f"\n## [{name}]\n\n{about}\n\n| key | value | default | meaning |\n|---|---|---|---|\n{rows}"
 
 
 def row_of_page(key: str, setting: Setting) -> str:

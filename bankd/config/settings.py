@@ -150,8 +150,12 @@ class ListenSection:
 
 @attrs.frozen
 class TlsSection:
-    """TLS between nodes, and for clients. Without this section all traffic is plain text. Certificates are read again when their files
-    change. A gateway connects to the nodes as a client without a certificate, and needs only `ca`. Its certificate is for gateway.listen_tls."""
+    """TLS between nodes, and for clients.
+
+    Without this section all traffic is plain text. Certificates are read again when their files change. A gateway
+    connects to the nodes as a client without a certificate, and needs only `ca`. Its certificate is for
+    gateway.listen_tls.
+    """
 
     certificate: str = setting(
         kinds.optional(kinds.TEXT),
@@ -304,7 +308,10 @@ class LogSection:
 
 @attrs.frozen
 class GatewaySection:
-    """The gRPC server in a process of its own, `bankd gateway`. A node with listen.grpc uses `drain_delay` and `max_connection_age`, too."""
+    """The gRPC server in a process of its own, `bankd gateway`.
+
+    A node with listen.grpc uses `drain_delay` and `max_connection_age`, too.
+    """
 
     listen: str = setting(
         kinds.OPTIONAL_ADDRESS,

@@ -100,7 +100,8 @@ class Indexer:
         if not _fits(index.files, files):
             # One of two states is wrong, and will be replaced. Until then its ledger keeps the old index, whose
             # look-ups may fail.
-            index = self._indexes[kind] = IdIndex(tuple(takewhile(lambda one: _fits(one.contents.files, files), index.segments)))  # fmt: skip
+            fitting = takewhile(lambda one: _fits(one.contents.files, files), index.segments)
+            index = self._indexes[kind] = IdIndex(tuple(fitting))
         number, end_row, added = len(index.files), index.end_row, list[Segment]()
         if number >= len(files):
             return

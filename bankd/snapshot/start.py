@@ -198,7 +198,8 @@ def open_disk(
     # The file knows best where a member is now; it cannot make one.
     current = {node_id: config.cluster.bootstrap.get(node_id, address) for node_id, address in addresses.items()}
     return Opened(
-        data_dir, wal, store, indexer, recovered, configuration, current, restored, refill, peers, min_free_bytes, version_max
+        data_dir, wal, store, indexer, recovered, configuration, current, restored, refill, peers, min_free_bytes,
+        version_max,
     )  # fmt: skip
 
 

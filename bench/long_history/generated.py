@@ -51,7 +51,8 @@ def write_backup(directory: Path, files: int, accounts: int, file_rows: int = FI
     balances = np.array([0, *[workloads.OPENING] * accounts], np.int64)
     for number in range(files):
         rows = range(number * file_rows, (number + 1) * file_rows)
-        writer, columns, ids = HistoryWriter(store.history, RowKind.TRANSFERS, rows.start, file_rows), AccountColumns(), TableBuilder(rows.start)  # fmt: skip
+        writer = HistoryWriter(store.history, RowKind.TRANSFERS, rows.start, file_rows)
+        columns, ids = AccountColumns(), TableBuilder(rows.start)
         for row in rows[::ROWS_MAX]:
             entry, block = _entry(row, began_ns), _transfers(row, accounts)
             writer.encode(entry, block)

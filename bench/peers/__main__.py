@@ -1,4 +1,4 @@
-"""Compare bank-cluster with PostgreSQL and etcd: `make bench-peers`, or `python -m bench.peers --rows one-caller,reads`.
+"""Compare bank-cluster with PostgreSQL and etcd: `make bench-peers` or `python -m bench.peers --rows one-caller,reads`.
 
 Three durable nodes of each are up on this machine. In each round each does the same work, one right after the other.
 """

@@ -217,7 +217,10 @@ def test_reader_that_leaves_early_causes_no_traceback():
 
 
 def test_cheap_commands_import_no_scheduler_and_no_parser_of_messages():
-    probe = "import sys; from bankd.cli import main; main(['version']); print(sorted({'trio', 'grpc', 'google.protobuf'} & set(sys.modules)))"
+    probe = (
+        "import sys; from bankd.cli import main; main(['version']); "
+        "print(sorted({'trio', 'grpc', 'google.protobuf'} & set(sys.modules)))"
+    )
     with python("-c", probe) as process:
         out, _ = process.communicate()
     assert out.splitlines()[-1] == "[]"

@@ -12,7 +12,8 @@ from bankd.config.load import Role
 from tests.compatibility.surface import read_list, surface
 
 BROKEN = """\
-Programs, scripts and configurations that were written for a released version use what is missing here, and were promised that it stays.
+Programs, scripts and configurations that were written for a released version use what is missing here,
+and were promised that it stays.
 Put it back: an old name may stand beside a new one, and what is added must be optional.
 To break that promise on purpose, say so in CHANGELOG.md and run: python -m tests.compatibility.surface
 """

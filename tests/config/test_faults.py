@@ -309,8 +309,12 @@ def test_gateway_beyond_loopback_is_refused_unless_asked_for_by_name(tmp_path):
 GATEWAY_ADDRESSES = {
     "http = '127.0.0.1:50051'": "f.toml:9 gateway.http: is taken by gateway.listen (use another port)",
     "listen = ''": "f.toml:9 gateway.listen_tls: is empty, and so is gateway.listen (set one of them)",
-    "listen_tls = '0.0.0.0:50052'": "f.toml:9 gateway.listen_tls: 0.0.0.0:50052 needs a certificate (set certificate, key and ca in [tls])",
-    "listen_tls = '127.0.0.1:50051'\n[tls]\ncertificate = 'c'\nkey = 'k'\nca = 'a'": "f.toml:9 gateway.listen_tls: is taken by gateway.listen (use another port)",
+    "listen_tls = '0.0.0.0:50052'": (
+        "f.toml:9 gateway.listen_tls: 0.0.0.0:50052 needs a certificate (set certificate, key and ca in [tls])"
+    ),
+    "listen_tls = '127.0.0.1:50051'\n[tls]\ncertificate = 'c'\nkey = 'k'\nca = 'a'": (
+        "f.toml:9 gateway.listen_tls: is taken by gateway.listen (use another port)"
+    ),
 }
 
 
@@ -322,9 +326,13 @@ def test_gateway_without_a_usable_address_is_refused(tmp_path, lines):
 NODE_ADDRESSES = {
     "grpc = '0.0.0.0:50051'": "listen.grpc: 0.0.0.0:50051 is not a loopback address, and traffic is not encrypted "
     "(use listen.grpc_tls; or, to accept that, set listen.allow_remote_plaintext = true)",
-    "grpc_tls = '0.0.0.0:50052'": "listen.grpc_tls: 0.0.0.0:50052 needs a certificate (set certificate, key and ca in [tls])",
+    "grpc_tls = '0.0.0.0:50052'": (
+        "listen.grpc_tls: 0.0.0.0:50052 needs a certificate (set certificate, key and ca in [tls])"
+    ),
     "grpc = '127.0.0.1:7401'": "listen.grpc: is taken by listen.address (use another port)",
-    "http = '127.0.0.1:7402'\ngrpc = '0.0.0.0:7402'\nallow_remote_plaintext = true": "listen.grpc: is taken by listen.http (use another port)",
+    "http = '127.0.0.1:7402'\ngrpc = '0.0.0.0:7402'\nallow_remote_plaintext = true": (
+        "listen.grpc: is taken by listen.http (use another port)"
+    ),
 }
 
 

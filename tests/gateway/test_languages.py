@@ -23,9 +23,10 @@ FILES = ("go/pay.go", "java/Pay.java", "rust/src/main.rs")
 
 GO_LIBRARIES = "/usr/share/gocode"  # Debian's: its Go finds them without modules
 # By name: with every library of the folder, Java takes seconds to start.
-JARS = """grpc-api grpc-context grpc-core grpc-netty grpc-protobuf grpc-protobuf-lite grpc-stub protobuf guava gson perfmark-api
-    netty-buffer netty-codec netty-codec-http netty-codec-http2 netty-common netty-handler netty-handler-proxy netty-resolver
-    netty-transport netty-transport-native-unix-common geronimo-annotation-1.3-spec"""
+JARS = """grpc-api grpc-context grpc-core grpc-netty grpc-protobuf grpc-protobuf-lite grpc-stub protobuf guava gson
+    perfmark-api netty-buffer netty-codec netty-codec-http netty-codec-http2 netty-common netty-handler
+    netty-handler-proxy netty-resolver netty-transport netty-transport-native-unix-common
+    geronimo-annotation-1.3-spec"""
 JAVA_LIBRARIES = [f"/usr/share/java/{name}.jar" for name in JARS.split()]
 RUST_LIBRARIES = os.environ.get("RUST_LIBRARIES", "/usr/share/cargo/registry")  # Debian's, since version 13
 
@@ -42,10 +43,10 @@ NEEDED = {
     "rust": ("protoc", "cargo", f"{RUST_LIBRARIES}/tonic-build-0.12.3"),
 }
 PACKAGES = {
-    "go": """protobuf-compiler golang-go protoc-gen-go protoc-gen-go-grpc golang-google-grpc-dev golang-google-genproto-dev
-        golang-github-golang-protobuf-1-5-dev""",
-    "java": """protobuf-compiler default-jdk-headless protobuf-compiler-grpc-java-plugin libgrpc-java libprotobuf-java libnetty-java
-        libguava-java libgoogle-gson-java libperfmark-java libgeronimo-annotation-1.3-spec-java""",
+    "go": """protobuf-compiler golang-go protoc-gen-go protoc-gen-go-grpc golang-google-grpc-dev
+        golang-google-genproto-dev golang-github-golang-protobuf-1-5-dev""",
+    "java": """protobuf-compiler default-jdk-headless protobuf-compiler-grpc-java-plugin libgrpc-java libprotobuf-java
+        libnetty-java libguava-java libgoogle-gson-java libperfmark-java libgeronimo-annotation-1.3-spec-java""",
     "rust": "protobuf-compiler cargo librust-tonic-dev librust-tonic-build-dev librust-rand-dev",
 }
 

@@ -23,7 +23,8 @@ PAY_MANY = """
 const { BankClient } = require('bank-cluster');
 (async () => {
   const bank = new BankClient(process.env.BANK_GATEWAY);
-  const results = await bank.transferMany([10n, 0n, 20n].map((amount) => ({ from: process.env.FROM, to: process.env.TO, amount })));
+  const results = await bank.transferMany([10n, 0n, 20n].map((amount) =>
+    ({ from: process.env.FROM, to: process.env.TO, amount })));
   for (const { status, error } of results) console.log(status ?? error.message);
   await bank.close();
 })();
@@ -35,13 +36,16 @@ const { BankClient } = require('bank-cluster');
 (async () => {
   const { FROM: from, TO: to } = process.env;
   const bank = new BankClient(process.env.BANK_GATEWAY);
-  await bank.transferMany(Array.from({ length: 1001 }, (_, number) => ({ from, to, amount: BigInt(number + 1), reference: `bill ${number}` })));
+  await bank.transferMany(Array.from({ length: 1001 }, (_, number) =>
+    ({ from, to, amount: BigInt(number + 1), reference: `bill ${number}` })));
   const amounts = [];
   for await (const transfer of bank.listTransfers({ account: to })) amounts.push(transfer.amount);
   console.log(amounts.length, amounts[0], amounts.at(-1));
   const newest = await bank.getTransfersPage({ account: to, newestFirst: true, limit: 2 });
-  const { transfers } = await bank.getTransfersPage({ account: to, newestFirst: true, limit: 2, pageToken: newest.nextPageToken });
-  console.log(newest.balance, newest.transfers.map(({ balance }) => balance), transfers.map(({ reference }) => reference));
+  const { transfers } =
+    await bank.getTransfersPage({ account: to, newestFirst: true, limit: 2, pageToken: newest.nextPageToken });
+  console.log(newest.balance, newest.transfers.map(({ balance }) => balance),
+    transfers.map(({ reference }) => reference));
   const { transfers: [first], balance } = await bank.getTransfersPage({ account: to, text: 'BILL 0' });
   const before = await bank.getTransfersPage({ account: to, until: first.time, newestFirst: true });
   console.log(first.amount, balance, before.balance, before.transfers.length);

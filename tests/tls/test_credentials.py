@@ -55,7 +55,10 @@ def _pair_of(files):
 
 FAULTS = {
     "other node": "n2.pem is for bankd://main/node/n2, and not for bankd://main/node/n1 (copy the files of this node)",
-    "client": "n1.pem is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, a gateway's serverAuth)",
+    "client": (
+        "n1.pem is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, "
+        "a gateway's serverAuth)"
+    ),
     "expired": "n1.pem has expired (make a new one: bankd cert ... --replace)",
     "other CA": "n1.pem was signed by a CA that is not known here (both sides need the CA of the cluster)",
     "other key": "n2.key is not the key of n1.pem (copy both from where bankd cert made them)",

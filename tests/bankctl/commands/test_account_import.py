@@ -21,7 +21,10 @@ CSV_FORMS = {
     "another order of columns": "".join(",".join(line.split(",")[::-1]) + "\n" for line in CLEAN.splitlines()),
     "no-break spaces": CLEAN.replace("alice", "alice\N{NO-BREAK SPACE}"),
 }
-JSON = '{"account":"José","initial_balance":"125000"}\n{"account":"Müller GmbH","initial_balance":1250}\n{"account":"alice","initial_balance":0}\n'
+JSON = (
+    '{"account":"José","initial_balance":"125000"}\n{"account":"Müller GmbH","initial_balance":1250}\n'
+    '{"account":"alice","initial_balance":0}\n'
+)
 
 
 def values(content, form="csv", **options):

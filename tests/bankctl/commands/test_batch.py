@@ -439,7 +439,10 @@ def test_a_file_may_have_a_memo_for_each_payment(ask, server):
     rows = ask("batch - --format csv -o json", stdin=WITH_MEMOS).json["rows"]
     assert [row.get("memo") for row in rows] == ["rent January", None]
     assert ask(f"status {rows[0]['tx_id']} -o json").json["memo"] == "rent January"
-    json_lines = b'{"from":"acct1","to":"acct2","amount":100,"memo":"rent January"}\n{"from":"acct1","to":"acct2","amount":100}\n'
+    json_lines = (
+        b'{"from":"acct1","to":"acct2","amount":100,"memo":"rent January"}\n'
+        b'{"from":"acct1","to":"acct2","amount":100}\n'
+    )
     assert "2 already paid" in ask("batch - --format jsonl", stdin=json_lines).err
     next_month = WITH_MEMOS.replace(b"January", b"February")
     assert "2 committed" in ask("batch - --format csv", stdin=next_month).err

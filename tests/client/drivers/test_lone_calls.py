@@ -1,4 +1,5 @@
 """A lone call of the blocking client is made without the core, and handed over to it when anything unusual happens.
+
 The caller does not notice.
 """
 

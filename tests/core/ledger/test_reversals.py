@@ -60,9 +60,8 @@ def test_a_reversal_needs_funds_as_every_transfer(bank):
 def test_a_batch_may_hold_the_original_its_reversals_and_other_transfers(bank):
     """Each is decided after the rows before it. A retry keeps its answer."""
     rows = [("u", "a", "c", 5), back("r", 5, "u", "c", "a"), ("v", "a", "c", 1), back("s", 1, "u", "c", "a")]
-    assert said(bank.submit(back("early", 5, "u", "c", "a"), *rows, ("u", "a", "c", 5), back("r", 5, "u", "c", "a"))) == [
-        "invalid reversal: 0", "ok", "ok", "ok", "invalid reversal: 0", "ok", "ok",
-    ]  # fmt: skip
+    done = bank.submit(back("early", 5, "u", "c", "a"), *rows, ("u", "a", "c", 5), back("r", 5, "u", "c", "a"))
+    assert said(done) == ["invalid reversal: 0", "ok", "ok", "ok", "invalid reversal: 0", "ok", "ok"]
     assert bank.balances(["a", "c"]) == {"a": 69, "c": 51}
 
 

@@ -234,9 +234,8 @@ async def test_leader_that_is_cut_off_answers_no_linearizable_balance_of_a_bundl
 
 @pytest.mark.parametrize(("kind", "calls"), [(FrameKind.ERROR, 1), (FrameKind.ERROR, 2), (FrameKind.RESPONSE, 2)])
 @in_world()
-async def test_transfers_whose_answer_from_the_leader_cannot_be_read_end_as_unknown(
-    world, monkeypatch, kind, calls
-):  # K11
+# K11.
+async def test_transfers_whose_answer_from_the_leader_cannot_be_read_end_as_unknown(world, monkeypatch, kind, calls):
     await world.start()
     await world.wait_leader()
     async with callers_of(world, world.followers()[0]) as callers:

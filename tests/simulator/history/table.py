@@ -87,7 +87,8 @@ class Table:
         return self.add(Balance(AccountId(account), mode), found, at, times)
 
     def outcome(self, tx_id: str, found: tuple[str, str, int, int, int] | None, at: int, *,
-                available: int | None = None, mode: ReadMode = LINEARIZABLE, times: Times | None = None) -> Self:  # fmt: skip
+                available: int | None = None, mode: ReadMode = LINEARIZABLE,
+                times: Times | None = None) -> Self:  # fmt: skip
         """`found`: source, target, amount, status, decided."""
         result: Result = NotFound()
         if found is not None:
