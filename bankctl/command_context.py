@@ -30,6 +30,7 @@ ASKS_FOR_CONTEXT: Final = frozenset({Exit.UNAVAILABLE, Exit.NOT_ALLOWED})  # its
 ASK_S_MAX: Final = 1.0  # for each node
 LOOK_UP_S: Final = 30.0  # for one question to the ledger, when --timeout does not say: some failovers long
 HISTORY_S: Final = 60.0  # the same for a page of a history: the first takes some seconds for each million transfers
+PAGE_ROWS: Final = 1000  # the most accounts, transfers or changes that a node lists in one answer
 QUORUM_S: Final = 5.0  # for a quorum to answer: an election takes 1 to 2 s
 
 
@@ -121,6 +122,10 @@ class CommandContext:
             raise self.out_of_time()
         return left_s
 
+    def at_most_s(self, limit_s: float) -> float:
+        """Return `limit_s`, or what is left of --timeout if that is less. Raises as `left_s` does."""
+        return min(self.left_s() or limit_s, limit_s)
+
     def has_time(self, seconds: float) -> bool:
         """Whether --timeout leaves more than that."""
         return self.options.timeout is None or time.monotonic() - self._started_at + seconds < self.options.timeout
@@ -130,7 +135,7 @@ class CommandContext:
 
         Raises BankError: no quorum answers.
         """
-        return self.bank.list_accounts(limit=1, read=read, timeout_s=min(self.left_s() or limit_s, limit_s)).index
+        return self.bank.list_accounts(limit=1, read=read, timeout_s=self.at_most_s(limit_s)).index
 
     def out_of_time(self) -> OutOfTime:
         message = f"the command did not end within {self.options.timeout:g} s"

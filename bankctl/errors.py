@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from bankd import errors
-from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError
+from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
 from bankd.types import REVERSALS_MAX
 from bankd.units import format_money
 
@@ -35,13 +35,7 @@ class Failure:
 
     def as_json(self) -> dict[str, object]:
         """The shape promised for `-o json`."""
-        return {
-            "code": self.code.name,
-            "reason": self.reason,
-            "message": self.sentence,
-            "retryable": self.retryable,
-            "metadata": dict(self.metadata),
-        }
+        return BankError(Refusal(self.code, self.reason, self.sentence, self.retryable, self.metadata)).to_dict()
 
 
 @attrs.frozen
@@ -141,6 +135,12 @@ HINTS: Final[Mapping[Exit, str]] = {
     Exit.ID_CONFLICT: "the first outcome stands; use a new id",
     Exit.INTERNAL: "this is a bug in the server; please report it",
 }
+
+
+def refusal(reason: str, message: str, hint: str = "") -> CommandFailed:
+    """The state of the cluster does not allow the command. Without a `hint`, the usual one for the reason is given."""
+    hint = hint or HINTS_BY_REASON[reason]
+    return CommandFailed(Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, hint))
 
 
 def failure_of(error: BankError) -> Failure:

@@ -12,6 +12,7 @@ import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import count
+from math import inf
 from random import Random
 from time import perf_counter
 from typing import Final, TypeVar
@@ -19,6 +20,7 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
+from bankctl.command_context import PAGE_ROWS, CommandContext
 from bankctl.errors import ENDINGS
 from bankd.client import BankClient, Transfer, TransferRequest
 from bankd.errors import BankError
@@ -30,7 +32,6 @@ INITIAL_BALANCE: Final = 1_000_000_00  # minor units; far more than random trans
 AMOUNT_MAX: Final = 100
 TASKS: Final = 64  # for opening accounts and for verifying
 CHECKED_MAX: Final = 10_000
-PAGE_ROWS: Final = 1000
 SETTLE_S: Final = 30.0  # to settle one unknown outcome: some failovers long
 
 
@@ -249,8 +250,19 @@ def run_tasks(main: Callable[[], Awaitable[T]]) -> T:
         raise ending from None
 
 
-async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:
-    """Do it for every item, for so many at the same time. Raises BankError: the first that was raised; the rest is not done."""
+def run_in_time(context: CommandContext, main: Callable[[], Awaitable[T]]) -> T:
+    """Do what `run_tasks` does, within what is left of --timeout. Raises OutOfTime if that is not enough."""
+
+    async def limited() -> T:
+        with trio.move_on_after(context.left_s() or inf):
+            return await main()
+        raise context.out_of_time()
+
+    return run_tasks(limited)
+
+
+async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]]) -> None:
+    """Call `act` for every item, TASKS at a time. The first BankError is raised, and the rest is skipped."""
     left = iter(items)
     failures: list[BankError] = []
 
@@ -263,7 +275,7 @@ async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], task
             nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        for _ in range(tasks):
+        for _ in range(TASKS):
             nursery.start_soon(work)
     if failures:
         raise failures[0]

@@ -5,17 +5,15 @@ A question that fails raises BankError, or CommandFailed when the time is up. Re
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from math import inf
 from typing import Any, Final
 
-from bankctl.command_context import LOOK_UP_S, CommandContext
+from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Balance, Change, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound
 from bankd.types import AtLeast, LogIndex, TransferStatus
 
 ONE_BY_ONE_MAX: Final = 16  # more are asked for side by side, which takes trio and its 0.1 s to load
-PAGE_ROWS: Final = 1000
 LISTED_IN_TIME_OF_ONE: Final = 20  # so many accounts are listed in the time that it takes to ask for one balance
 SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
 
@@ -83,40 +81,23 @@ class Lookups:
 
     def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
         """What a call of the client answers for each id. An id that the ledger does not know is left out."""
-        ids = list(filter(is_id, ids))
+        ids = [id_ for id_ in ids if ids_well_formed((id_,))]
         options = {"at_least": self._at_least if at_least is None else at_least}
         if len(ids) > ONE_BY_ONE_MAX:
-            return self._side_by_side(call, ids, options)
+            from bankctl.load_generator import run_in_time
+
+            return run_in_time(self._context, lambda: self._side_by_side(call, ids, options))
         found = {}
         for id_ in ids:
             with suppress(AccountNotFound):
                 found[id_] = getattr(self._context.bank, call)(id_, timeout_s=self._left_s(), **options)
         return {id_: answer for id_, answer in found.items() if answer is not None}
 
-    def _side_by_side(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
-        import trio
-
-        from bankctl.load_generator import run_tasks
-
-        left_s = self._context.left_s()
-        found: dict[str, Any] = {}
-
-        async def ask_in_time() -> None:
-            with trio.fail_after(inf if left_s is None else left_s):
-                await self._ask_all(call, ids, options, found)
-
-        try:
-            run_tasks(ask_in_time)
-        except trio.TooSlowError:
-            raise self._context.out_of_time() from None
-        return found
-
-    async def _ask_all(
-        self, call: str, ids: Sequence[str], options: Mapping[str, object], found: dict[str, Any]
-    ) -> None:
+    async def _side_by_side(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
         from bankctl.load_generator import for_each
         from bankd.client import BankClient
 
+        found: dict[str, Any] = {}
         timeout_s = self._left_s()
         progress = self._context.printer.progress(len(ids))
         async with self._context.make_client(BankClient) as bank:
@@ -133,11 +114,7 @@ class Lookups:
                 await for_each(chunk, ask)
                 progress.advance(len(chunk))
         progress.hide()
+        return found
 
     def _left_s(self) -> float:
         return self._context.left_s() or self._limit_s
-
-
-def is_id(text: str) -> bool:
-    """Whether the ledger can hold it as an id."""
-    return ids_well_formed((text,))

@@ -80,20 +80,15 @@ def parse_zone(text: str) -> tzinfo:
     raise ValueError(f"{text!r} is not a time zone that this machine knows{meant}")
 
 
-def in_zone(moment: datetime | None, zone: tzinfo) -> datetime | None:
-    """The moment with its own offset, or else in this zone."""
-    return moment.replace(tzinfo=zone) if moment is not None and moment.tzinfo is None else moment
-
-
 def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
     """Return the time of a flag in nanoseconds since 1970, or None if it was not given.
 
     Raises CommandFailed (usage): the clocks of the zone skip this time, or show it twice. Midnight is never refused,
     because it stands for the beginning of its day.
     """
-    local = in_zone(moment, zone)
-    if local is None:
+    if moment is None:
         return None
+    local = moment.replace(tzinfo=zone) if moment.tzinfo is None else moment
     other = local.replace(fold=1)
     if local.utcoffset() != other.utcoffset() and local.time() != time():
         raise usage(

@@ -22,7 +22,7 @@ _WHY_OPEN: Final = {
 def security_checks(view: ClusterView) -> Iterator[Check]:
     known = [(status.node_id, status.security) for status in view.reached if status.security is not None]
     if remote := [name for name, security in known if security.remote_plaintext]:
-        text = f"{_take(remote)} plain text from other machines (listen.allow_remote_plaintext): it can be read and changed on its way"
+        text = f"{_with_verb(remote, 'take')} plain text from other machines (listen.allow_remote_plaintext): it can be read and changed on its way"
         yield Check("plain", True, text, warns=True)
     if any(security.tls_mode != "off" for _, security in known):
         yield _encryption(view.reached, known)
@@ -51,7 +51,7 @@ def _callers(known: Known) -> Iterator[Check]:
     if all(security.auth == AuthMode.OFF for _, security in known):
         return  # as in a cluster on one machine
     open_for_all = [
-        f"{_let(names)} clients without a token do everything: {why}"
+        f"{_with_verb(names, 'let')} clients without a token do everything: {why}"
         for mode, why in _WHY_OPEN.items()
         if (names := [name for name, security in known if security.auth == mode])
     ]
@@ -59,9 +59,5 @@ def _callers(known: Known) -> Iterator[Check]:
         yield Check("auth", True, "; ".join(open_for_all), warns=True)
 
 
-def _take(names: Sequence[str]) -> str:
-    return f"{', '.join(names)} {'takes' if len(names) == 1 else 'take'}"
-
-
-def _let(names: Sequence[str]) -> str:
-    return f"{', '.join(names)} {'lets' if len(names) == 1 else 'let'}"
+def _with_verb(names: Sequence[str], verb: str) -> str:
+    return f"{', '.join(names)} {verb}{'s' if len(names) == 1 else ''}"

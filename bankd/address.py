@@ -48,20 +48,14 @@ def join_address(host: str, port: int) -> str:
 
 def is_loopback(address: str) -> bool:
     """Whether only this machine reaches `address`."""
-    host, _ = split_address(address)
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host.lower().removesuffix(".") == "localhost"
+    ip = _listening_ip(split_address(address)[0])
+    return ip is not None and ip.is_loopback
 
 
 def is_unspecified(address: str) -> bool:
     """Whether `address` means "every interface": fit to listen on, none to dial."""
-    host, _ = split_address(address)
-    try:
-        return ip_address(host).is_unspecified
-    except ValueError:
-        return False
+    ip = _listening_ip(split_address(address)[0])
+    return ip is not None and ip.is_unspecified
 
 
 def overlap(one: str, other: str) -> bool:

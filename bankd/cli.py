@@ -62,10 +62,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         discard_output(sys.stdout)  # its reader has left
         return Exit.OK
     except Exception as error:
-        if is_lack_of_memory(error):
-            complain(OutOfMemory.reason, str(OutOfMemory()))
-            return OutOfMemory.exit_code
-        if (refusal := refusal_of_system(error)) is not None:
+        refusal = OutOfMemory() if is_lack_of_memory(error) else refusal_of_system(error)
+        if refusal is not None:
             complain(refusal.reason, str(refusal))
             return refusal.exit_code
         tell(traceback.format_exc())

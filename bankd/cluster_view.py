@@ -223,12 +223,8 @@ def why_not_counted(node: NodeView) -> str:
     if node.status is None:
         return ""
     if node.outside:
-        return outside_sentence(node.outside)
+        return f"is outside the cluster, and does not vote: {node.outside}"
     return f"does not vote until a leader has refilled it: {node.refilling}" if node.refilling else ""
-
-
-def outside_sentence(why: str) -> str:
-    return f"is outside the cluster, and does not vote: {why}"
 
 
 def reached_elsewhere(node: NodeView) -> str:

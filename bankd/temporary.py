@@ -98,6 +98,14 @@ def replace_files(files: Mapping[Path, tuple[bytes, int | None]]) -> None:
         pass
 
 
+def write_new_files(texts: Mapping[str, str], mode: int | None = None) -> None:
+    """Write each text to the file of its name. Raises FileUnusable, and writes nothing, if one of the files exists."""
+    for name in texts:
+        if os.path.lexists(name):
+            raise FileUnusable(f"{name} exists and was not changed (choose another name)")
+    replace_files({Path(name): (text.encode(), mode) for name, text in texts.items()})
+
+
 @contextmanager
 def _writing(path: Path) -> Iterator[None]:
     try:

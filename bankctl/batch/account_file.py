@@ -20,7 +20,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.csv_file import csv_records, find_header
+from bankctl.batch.csv_file import column_names, csv_records
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, Layout, tidy
 from bankctl.batch.reader import BatchInvalid, Fault, read_content, to_text
@@ -93,12 +93,7 @@ def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Ne
 
 def _is_listing(text: str, *, is_csv: bool) -> bool:
     """Return whether `bankctl account list` wrote the file."""
-    if not is_csv:
-        return _JSON_LISTED.search(text) is not None
-    try:
-        return LISTED in find_header(text, ACCOUNTS).keys
-    except ValueError:
-        return False  # `csv_records` says what is wrong
+    return LISTED in column_names(text, ACCOUNTS) if is_csv else _JSON_LISTED.search(text) is not None
 
 
 def _new_account(line: int, cells: Cells, reading: Reading, former: Reading | None) -> NewAccount:

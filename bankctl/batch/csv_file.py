@@ -116,6 +116,14 @@ def find_header(text: str, layout: Layout) -> Header:
     raise ValueError(line, f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}")
 
 
+def column_names(text: str, layout: Layout) -> Sequence[str]:
+    """Return the keys of the header, or none if the file has no header: `csv_records` then says what is wrong."""
+    try:
+        return find_header(text, layout).keys
+    except ValueError:
+        return ()
+
+
 def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
     return set(layout.columns) & set(keys)
 

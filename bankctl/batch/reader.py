@@ -22,7 +22,7 @@ from typing import Final, TypeVar
 
 import attrs
 
-from bankctl.batch.csv_file import csv_records, find_header
+from bankctl.batch.csv_file import column_names, csv_records, find_header
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, Layout, tidy, to_key
 from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, Payment, Typed, fault_of
@@ -156,10 +156,7 @@ def has_records(text: str, *, is_csv: bool) -> bool:
     """
     if not is_csv:
         return _JSON_RECORD.search(text) is not None
-    try:
-        found = set(find_header(text, RECORDED).keys).intersection(RECORDED.columns[len(COLUMNS) :])
-    except ValueError:
-        return False  # `csv_records` says what is wrong
+    found = set(column_names(text, RECORDED)).intersection(RECORDED.columns[len(COLUMNS) :])
     return (
         len(found) >= RECORDED_COLUMNS_MIN
         or ("status" in found and "COMMITTED_" in text)

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.tally import IN_DOUBT, NOT_SENT, Tally, error_words
+from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
 from bankctl.outcomes import STATUS, WORDS, find_missing, optional_columns, row_of
@@ -22,7 +22,6 @@ from bankd.core.columns import BY_NAME
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
-CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
 CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say: some failovers long
 
 FIRST_COLUMNS: Final = (
@@ -64,23 +63,16 @@ class Sending:
         self._context = context
         self._prepared = prepared
         self._tally = tally
-        self._progress = context.printer.progress(len(prepared.requests))
 
     def results(self) -> Iterator[Row]:
-        requests = self._prepared.requests
-        for start in range(0, len(requests), CHUNK_ROWS):
-            chunk = requests[start : start + CHUNK_ROWS]
-            self._progress.show()
+        for start, chunk in self._tally.chunks(self._prepared.requests):
             done = self._send(chunk)
             self._tally.add([(word_of(one, is_repeated=self._is_repeated(one)), one.error) for one in done])
-            self._progress.advance(len(chunk))
-            self._progress.hide()
             missing = self._find_missing(done)
             for number, transfer in enumerate(done, start + 1):
                 is_repeated = self._is_repeated(transfer)
                 self._count(transfer, is_repeated=is_repeated)
                 yield numbered_row(number, transfer, missing.get(transfer.tx_id, ()), is_repeated=is_repeated)
-            self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def _send(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
         if self._prepared.failure is not None:

@@ -4,8 +4,8 @@ Invariant: each row is counted, in doubt, or not sent, and `CommandContext.reach
 """
 
 from collections import Counter
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterator, Sequence
+from typing import Final, TypeVar
 
 import attrs
 
@@ -13,6 +13,9 @@ from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Reached, exit_code, failure_of
 from bankd.errors import BankError, Code, Exit, Refusal
 
+T = TypeVar("T")
+
+CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
 SEVERITY: Final = (  # from the best to the worst: what a file ends with is the worst of its rows
     Exit.OK,
     Exit.REFUSED,
@@ -44,23 +47,33 @@ class Tally:
         self._counts: Counter[str] = Counter()
         self._exit = Exit.OK
         self._worst: BankError | None = None  # the first error with that exit code
+        self._progress = context.printer.progress(rows)
 
     @property
     def may_send(self) -> bool:
         """Whether further rows are sent: neither the user nor a failure has ended it."""
         return not self.is_interrupted and self._exit in CONTINUES_AFTER
 
+    def chunks(self, rows: Sequence[T]) -> Iterator[tuple[int, Sequence[T]]]:
+        """Yield the rows that are sent together, with the position of the first. The progress is shown until `add`."""
+        for start in range(0, len(rows), CHUNK_ROWS):
+            self._progress.show()
+            yield start, rows[start : start + CHUNK_ROWS]
+            self._context.printer.flush()  # what is done must be printed before the next chunk may fail
+
     def sending(self, rows: int) -> None:
         """The next so many rows are in doubt until they are added."""
         self._publish(self._counts + Counter({error_words(IN_DOUBT.reason): rows}))
 
-    def add(self, outcomes: Iterable[tuple[str, BankError | None]]) -> None:
+    def add(self, outcomes: Sequence[tuple[str, BankError | None]]) -> None:
         """Count the next rows, each with its outcome in a few words. Call it before the rows are printed."""
         for words, error in outcomes:
             self._counts[words] += 1
             if error is not None and SEVERITY.index(code := exit_code(error)) > SEVERITY.index(self._exit):
                 self._exit, self._worst = code, error
         self._publish(self._counts)
+        self._progress.advance(len(outcomes))
+        self._progress.hide()
 
     def finish(self) -> Exit:
         """Print the summary, and return the exit code.
@@ -70,6 +83,7 @@ class Tally:
           CommandFailed: it was cut short in another way, and no notes are printed that could say so.
         """
         printer, summary = self._context.printer, self._summary(self._counts)
+        printer.flush()
         if self.is_interrupted:
             raise KeyboardInterrupt
         if self._worst is None or self._exit in CONTINUES_AFTER:

@@ -13,8 +13,8 @@ from bankctl.batch.account_file import ACCOUNTS, NewAccount, read_accounts
 from bankctl.batch.reader import BatchInvalid, ignored_options
 from bankctl.batch.tally import CONTINUES_AFTER, IN_DOUBT, NOT_SENT, Tally, error_words
 from bankctl.command_context import LOOK_UP_S, CommandContext
-from bankctl.commands.batch import complain, form_of, invalid, read_file
-from bankctl.errors import CommandFailed, OutOfTime, exit_code
+from bankctl.commands.batch import form_of, read_file, refuse_file
+from bankctl.errors import OutOfTime, exit_code
 from bankctl.load_generator import for_each, run_tasks
 from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing
@@ -22,7 +22,6 @@ from bankd.client import Account, BankClient
 from bankd.errors import AccountExists, AccountNotFound, BankError, Exit, OutcomeUnknown, Unavailable
 from bankd.units import format_money
 
-CHUNK_ROWS: Final = 1000  # opened side by side, then printed
 GO_ON: Final = "run the same command again: no account is opened twice"
 
 COLUMNS: Final = (
@@ -44,13 +43,11 @@ def import_accounts(
     try:
         accounts = read_accounts(content, form_of(file, format), code_page=encoding, ignored=ignore)
     except BatchInvalid as error:
-        complain(context, file, error)
-        raise CommandFailed(invalid(file, error)) from None
+        raise refuse_file(context, file, error) from None
     for sentence in ignored_options(content, form_of(file, format), ACCOUNTS, encoding, ignore):
         context.printer.warn(sentence)
     tally = Tally(context, file, len(accounts), GO_ON)
     context.printer.listing(Listing("rows", COLUMNS, Opening(context, accounts, tally).results(), line_of))
-    context.printer.flush()
     return tally.finish()
 
 
@@ -61,24 +58,18 @@ class Opening:
         self._context = context
         self._accounts = accounts
         self._tally = tally
-        self._progress = context.printer.progress(len(accounts))
 
     def results(self) -> Iterator[Row]:
         last_index = self._context.last_index() if self._accounts else 0
-        for start in range(0, len(self._accounts), CHUNK_ROWS):
-            chunk = self._accounts[start : start + CHUNK_ROWS]
-            self._progress.show()
+        for start, chunk in self._tally.chunks(self._accounts):
             outcomes = self._open(chunk)
             rows = [row_of(start + place + 1, row, outcomes[place], last_index) for place, row in enumerate(chunk)]
             errors = [outcome if isinstance(outcome, BankError) else None for outcome in outcomes]
             self._tally.add([(str(row["status"]), error) for row, error in zip(rows, errors, strict=True)])
-            self._progress.advance(len(chunk))
-            self._progress.hide()
             for row, shown in zip(chunk, rows, strict=True):
                 if shown["account"] != row.account:
                     self._context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.former!r}")
             yield from rows
-            self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def _open(self, chunk: Sequence[NewAccount]) -> list[Outcome]:
         outcomes: list[Outcome] = [Unavailable(NOT_SENT)] * len(chunk)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from bankctl.command_context import CommandContext, Stopwatch
+from bankctl.command_context import PAGE_ROWS, CommandContext, Stopwatch
 from bankctl.errors import usage
 from bankctl.periods import nanoseconds
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, Column, Row, how_old, to_the_millisecond
@@ -17,7 +17,6 @@ from bankd.units import format_money
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo
 
-PAGE_ROWS: Final = 1000  # the most that one ListAccounts answers
 MIXED_MOMENTS: Final = (
     "the balances are not of one moment, and may not add up to 0: the bank changed meanwhile, "
     "and the node runs an older program (upgrade it, or list them while nothing is paid)"

@@ -58,15 +58,13 @@ def batch(
         else:
             prepared = prepare(context, payments, content, run)
     except BatchInvalid as error:
-        complain(context, file, error)
-        raise CommandFailed(invalid(file, error)) from None
+        raise refuse_file(context, file, error) from None
     del content, payments  # as large as the requests that were made of them
     if dry_run:
         return dry.dry_run(context, requests, as_of, names_ids=names_ids)
     tally = Tally(context, file, len(prepared.requests), how_to_go_on(run))
     sending = Sending(context, prepared, tally)
     context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of))
-    context.printer.flush()
     code = tally.finish()
     for advice in advices(sending, names_ids=names_ids, names_no_ids=names_no_ids):
         context.printer.note(advice)
@@ -118,21 +116,20 @@ def prepare(context: CommandContext, payments: Sequence[Payment], content: bytes
     return Prepared(requests, 0, failure)
 
 
-def complain(context: CommandContext, file: str, error: BatchInvalid) -> None:
+def refuse_file(context: CommandContext, file: str, error: BatchInvalid) -> CommandFailed:
+    """Print the faults of a file, and return the error that ends the command."""
     for fault in error.faults[:FAULTS_SHOWN]:
         context.printer.complain(f"{file}:{fault.line}: {fault.sentence}")
     if len(error.faults) > FAULTS_SHOWN:
         context.printer.complain(f"{file}: {len(error.faults) - FAULTS_SHOWN} more")
-
-
-def invalid(file: str, error: BatchInvalid) -> Failure:
     faults = {  # a whole JSON array may stand in one line
         f"line {line}": "; ".join(fault.sentence for fault in in_line)
         for line, in_line in groupby(error.faults, key=lambda fault: fault.line)
     }
     count = len(error.faults)
     message = f"{count} {'row' if count == 1 else 'rows'} of {file} cannot be sent"
-    return Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, "nothing was sent", metadata=faults)
+    failure = Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, "nothing was sent", metadata=faults)
+    return CommandFailed(failure)
 
 
 def how_to_go_on(run: str | None) -> str:

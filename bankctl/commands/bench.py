@@ -1,6 +1,5 @@
 """`bench run`: what people see of a load."""
 
-from math import inf
 from secrets import token_hex
 from typing import TYPE_CHECKING, Final
 
@@ -40,23 +39,14 @@ IN_FLIGHT_MIN: Final = 256
 
 
 def run(context: CommandContext, *, concurrency: int, batch: int, duration: float, accounts: int, verify: bool) -> Exit:
-    from bankctl.load_generator import Plan, run_tasks
+    from bankctl.load_generator import Plan, run_in_time
 
     if batch > BATCH_TRANSFERS_MAX:
         raise usage(f"--batch: a call holds at most {BATCH_TRANSFERS_MAX} transfers", "choose a smaller batch")
     if accounts < 2:
         raise usage("--accounts: a transfer needs two", "choose 2 or more")
     plan = Plan(token_hex(4), accounts, concurrency, batch, duration)
-    return run_tasks(lambda: within_time(context, plan, verify))
-
-
-async def within_time(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
-    import trio
-
-    left_s = context.left_s()
-    with trio.move_on_after(inf if left_s is None else left_s):
-        return await measure(context, plan, verify)
-    raise context.out_of_time()
+    return run_in_time(context, lambda: measure(context, plan, verify))
 
 
 async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
@@ -101,7 +91,12 @@ class Report:
             self._printer.raw(f"{HEADING}\n")
 
     def second(self, interval: "Interval") -> None:
-        self._tell(row_of(interval, "second"), line_of(interval, interval.ops / interval.length_s))
+        row = row_of(interval, "second")
+        if self._live:
+            self._printer.record(Record(INTERVALS, row, line_of(interval, interval.ops / interval.length_s)))
+            self._printer.flush()
+        else:
+            self._rows.append(row)
 
     def end(self, total: "Interval", verdict: "Verdict | None") -> None:
         row = row_of(total, "total")
@@ -109,20 +104,13 @@ class Report:
         text = f"{line_of(total, total.ops)}  total"
         if verdict is not None:
             text += f"   verify: {verdict_text(verdict)}: {self._printer.verdict(verdict.passed)}"
+        record = Record((*INTERVALS, *VERDICT), {**row, **outcome}, text)
         if self._live:
-            self._printer.record(Record((*INTERVALS, *VERDICT), {**row, **outcome}, text))
+            self._printer.record(record)
         else:
-            head = Record((*INTERVALS, *VERDICT), {**row, **outcome}, text)
-            self._printer.listing(Listing("seconds", INTERVALS, [*self._rows, row], head=head))
+            self._printer.listing(Listing("seconds", INTERVALS, [*self._rows, row], head=record))
             if verdict is not None:  # a table and CSV have no place for it
                 self._printer.note(f"verify: {verdict_text(verdict)}: {'PASS' if verdict.passed else 'FAIL'}")
-
-    def _tell(self, row: Row, text: str) -> None:
-        if self._live:
-            self._printer.record(Record(INTERVALS, row, text))
-            self._printer.flush()
-        else:
-            self._rows.append(row)
 
 
 def row_of(interval: "Interval", span: str) -> Row:

@@ -12,10 +12,10 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.sender import CHUNK_ROWS, DAY_CHARS, FIRST_COLUMNS, numbered_row
-from bankctl.batch.tally import SEVERITY
+from bankctl.batch.sender import DAY_CHARS, FIRST_COLUMNS, numbered_row
+from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
-from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, exit_code
+from bankctl.errors import exit_code, refusal
 from bankctl.lookups import Lookups
 from bankctl.outcomes import optional_columns, outcome
 from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
@@ -25,7 +25,7 @@ from bankd.client.dry_run import DryRun
 from bankd.client.results import read_name, rfc3339
 from bankd.core.columns import OPTIONAL
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.errors import Code, Exit, IdConflict
+from bankd.errors import Exit, IdConflict
 from bankd.types import AtLeast, Linearizable, ReadMode, TransferStatus
 from bankd.units import format_money
 
@@ -45,7 +45,7 @@ class AsOf:
 
 def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     """Make one read in this mode. All other questions of the dry run name its index. Raises BankError."""
-    page = context.bank.list_accounts(limit=1, read=read, timeout_s=min(context.left_s() or LOOK_UP_S, LOOK_UP_S))
+    page = context.bank.list_accounts(limit=1, read=read, timeout_s=context.at_most_s(LOOK_UP_S))
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
@@ -85,10 +85,8 @@ def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequ
     version = context.bank.cluster.node_status(timeout_s=context.left_s()).cluster_version or CLUSTER_VERSION_FIRST
     for column in used:
         if version < column.since:
-            reason = "CLUSTER_VERSION_TOO_LOW"
             message = f"{column.name} needs cluster version {column.since}, and this cluster has version {version}"
-            failure = Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, HINTS_BY_REASON[reason])
-            raise CommandFailed(failure)
+            raise refusal("CLUSTER_VERSION_TOO_LOW", message)
 
 
 def decide(

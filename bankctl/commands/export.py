@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import Final
 
-from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
@@ -17,7 +17,6 @@ from bankd.errors import Exit
 from bankd.os_files import sync_file
 from bankd.types import ReadMode
 
-PAGE_ROWS: Final = 1000  # the most that one ListChanges answers
 FIRST_COLUMNS: Final = 15  # every export has at least so many
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 
@@ -126,8 +125,8 @@ class Source:
     def pages(self, position: str, until_ns: int | None) -> Iterator[Sequence[Change]]:
         """Yield the changes behind a position that were made before this time, and before the command began."""
         begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
-        progress, count, more = self._context.printer.progress(), 0, True
-        try:
+        count, more = 0, True
+        with self._context.printer.progress() as progress:
             while more:
                 page = self._ask(position, PAGE_ROWS)
                 changes = [
@@ -138,8 +137,6 @@ class Source:
                 count += len(changes)
                 if changes:
                     progress.reach(changes[-1].index - begin, end - begin, f"{count} changes, log entries")
-        finally:
-            progress.hide()
 
     def _first_behind(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""
@@ -149,7 +146,7 @@ class Source:
         return page.changes
 
     def _ask(self, after: str, limit: int) -> ChangesPage:
-        timeout_s = min(self._context.left_s() or HISTORY_S, HISTORY_S)
+        timeout_s = self._context.at_most_s(HISTORY_S)
         return self._context.bank.list_changes(
             self._account, after=after, limit=limit, read=self._read, timeout_s=timeout_s
         )

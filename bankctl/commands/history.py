@@ -6,7 +6,7 @@ from datetime import datetime, tzinfo
 from itertools import chain, islice
 from typing import Final, Unpack
 
-from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.periods import next_month, period
@@ -16,8 +16,6 @@ from bankd.client import Account, Transfer, TransfersPage
 from bankd.client.bank_operations import Conditions
 from bankd.errors import Code, Exit
 from bankd.types import ReadMode, TransferStatus
-
-PAGE_ROWS: Final = 1000  # the most that one ListTransfers answers
 
 HISTORY: Final = (
     Column("time", TIME),

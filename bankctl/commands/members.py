@@ -6,17 +6,18 @@ a node asks for confirmation, and refuses to remove the only node that still has
 
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from functools import partial
 from time import monotonic, sleep
 from typing import Final
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.cluster import PAUSE_S, ask_nodes, node_named
-from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, Reached, usage
+from bankctl.errors import Reached, refusal, usage
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Record, one_line
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.commandline.terminal import MembershipProgress, NotConfirmed, confirm
-from bankd.errors import Code, Exit
+from bankd.errors import Exit
 from bankd.status import MembershipReport
 
 MEMBERSHIP: Final = (
@@ -32,7 +33,7 @@ NEW_NODE_WAIT_S: Final = 30.0  # for a node to start and gossip to reach the mem
 NO_END_S: Final = 7 * 86_400.0  # a large state is copied for as long as it takes
 
 Watch = Callable[[MembershipReport], None]
-Change = Callable[[Watch, float], MembershipReport]
+Change = Callable[..., MembershipReport]  # takes `watch` and `timeout_s` by name
 
 
 def add_node(context: CommandContext, *, node: str, address: str, learner: bool, dry_run: bool) -> Exit:
@@ -46,11 +47,7 @@ def add_node(context: CommandContext, *, node: str, address: str, learner: bool,
     warn_of_address(context, known, address)
     if not dry_run:
         wait_until_seen(context, node)
-    admin = context.bank.cluster
-
-    def change(watch: Watch, timeout_s: float) -> MembershipReport:
-        return admin.add_node(node, address=address, learner=learner, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
-
+    change = partial(context.bank.cluster.add_node, node, address=address, learner=learner, dry_run=dry_run)
     return run_change(context, f"adding {node}", node, change, dry_run=dry_run)
 
 
@@ -61,11 +58,7 @@ def promote(context: CommandContext, *, node: str) -> Exit:
     def change(watch: Watch, timeout_s: float) -> MembershipReport:
         report = admin.promote(node, watch=watch, timeout_s=timeout_s)
         if node not in report.voters:
-            raise refusal(
-                "ONLY_LEARNS",
-                f"{node} is a learner by its own configuration, and never votes",
-                HINTS_BY_REASON["ONLY_LEARNS"],
-            )
+            raise refusal("ONLY_LEARNS", f"{node} is a learner by its own configuration, and never votes")
         return report
 
     return run_change(context, f"promoting {node}", node, change)
@@ -76,11 +69,7 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
     refuse_most_complete_node(view, node_named(view, node))
     if not (dry_run or yes):
         ask_user(context, f"{node} leaves the cluster and ends. The others continue without it.", node)
-    admin = context.bank.cluster
-
-    def change(watch: Watch, timeout_s: float) -> MembershipReport:
-        return admin.remove_node(node, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
-
+    change = partial(context.bank.cluster.remove_node, node, dry_run=dry_run)
     return run_change(context, f"removing {node}", node, change, dry_run=dry_run)
 
 
@@ -109,11 +98,7 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
             ask_user(context, what, old)
         if old != new:
             wait_until_seen(context, new)
-    admin = context.bank.cluster
-
-    def change(watch: Watch, timeout_s: float) -> MembershipReport:
-        return admin.replace_node(old, new, address=address, dry_run=dry_run, watch=watch, timeout_s=timeout_s)
-
+    change = partial(context.bank.cluster.replace_node, old, new, address=address, dry_run=dry_run)
     return run_change(
         context, f"replacing {old}", new, change, dry_run=dry_run, go_on="; ".join(filter(None, (GO_ON, add_it)))
     )
@@ -164,7 +149,7 @@ def run_change(
 
     with nullcontext() if dry_run else context.writing(what, ask=ask, metadata=metadata):
         try:
-            report = change(watch, context.left_s() or NO_END_S)
+            report = change(watch=watch, timeout_s=context.left_s() or NO_END_S)
         finally:
             progress.hide()
     row: Row = {
@@ -208,7 +193,3 @@ def refuse_most_complete_node(view: ClusterView, node: NodeView) -> None:
     if node.outside and leader is not None and node.applied > leader.applied_index:
         message = f"{node.name} has applied {node.applied} entries, and the others only {leader.applied_index}: the others lost their disks, not {node.name}"
         raise refusal("OTHERS_LOST_MORE", message, "stop the others, and put their data directories back")
-
-
-def refusal(reason: str, message: str, hint: str) -> CommandFailed:
-    return CommandFailed(Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, hint))

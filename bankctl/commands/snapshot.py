@@ -127,15 +127,17 @@ def save(
 
 
 def show(context: CommandContext, *, file: str) -> Exit:
-    from bankd.snapshot import files
-
-    progress = context.printer.progress(in_bytes=True)
-    try:
-        found = files.verify(Path(file), progress.watch)
-    finally:
-        progress.hide()
+    found = verify(context, Path(file))
     context.printer.record(Record(BACKUP, row_of(file, found), "\n".join(lines_of(file, found))))
     return Exit.UNHEALTHY if found.damage else Exit.OK
+
+
+def verify(context: CommandContext, path: Path) -> "Found":
+    """Read and replay a backup, and show the progress."""
+    from bankd.snapshot import files
+
+    with context.printer.progress(in_bytes=True) as progress:
+        return files.verify(path, progress.watch)
 
 
 def sources(view: ClusterView, name: str | None) -> list[NodeView]:
@@ -270,12 +272,10 @@ class Saving:
         return self.path / backup.name, found
 
     def _fetch_range(
-        self, source: NodeView, taken: SnapshotTaken, begin: int, end: int, write: Callable[[bytes], object]
+        self, source: NodeView, taken: SnapshotTaken, begin: int, end: int | None, write: Callable[[bytes], object]
     ) -> None:
-        context = self.context
-        part_s = min(context.left_s() or PART_S, PART_S)
-        context.bank.cluster.fetch_snapshot(
-            taken, write, endpoint=source.endpoint, offset=begin, end=end, timeout_s=part_s
+        self.context.bank.cluster.fetch_snapshot(
+            taken, write, endpoint=source.endpoint, offset=begin, end=end, timeout_s=self.context.at_most_s(PART_S)
         )
 
     def _fetch(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
@@ -288,21 +288,12 @@ class Saving:
             progress.advance(len(data))
             context.left_s()  # ends the command when its time is up
 
-        part_s = min(context.left_s() or PART_S, PART_S)
-        try:
-            context.bank.cluster.fetch_snapshot(taken, write, endpoint=source.endpoint, timeout_s=part_s)
-        finally:
-            progress.hide()
+        with progress:
+            self._fetch_range(source, taken, 0, None, write)
 
     def _verify(self, taken: SnapshotTaken, path: Path) -> "Found":
-        from bankd.snapshot import files
-
         self.context.printer.note("verifying the backup")
-        progress = self.context.printer.progress(in_bytes=True)
-        try:
-            found = files.verify(path, progress.watch)
-        finally:
-            progress.hide()
+        found = verify(self.context, path)
         damage = str(found.damage or "")
         if found.content is not None and found.content.content_id != taken.content_id:
             damage = f"{path}: another snapshot"

@@ -9,7 +9,6 @@ A failed write to stdout raises OSError. A message that cannot be written to std
 because that must not stop a payment.
 """
 
-import os
 import re
 from codecs import lookup
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -25,9 +24,7 @@ from bankctl.errors import Failure
 from bankctl.printing.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
 from bankctl.printing.table import GAP, filled, table_lines, width
 from bankd.commandline.output import tell
-from bankd.commandline.terminal import Progress
-
-COLUMNS_MIN: Final = 80
+from bankd.commandline.terminal import COLUMNS, Progress, size_of
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")
@@ -128,16 +125,11 @@ class Printer:
 
     @property
     def columns(self) -> int:
-        """The width of the terminal, which the variable COLUMNS overrides. Without a terminal it is COLUMNS_MIN."""
+        """The width of the terminal, which the variable COLUMNS overrides. Without a terminal it is 80."""
         if not self.host.stdout.isatty():
-            return COLUMNS_MIN
+            return COLUMNS
         told = self.host.environ.get("COLUMNS", "")
-        if told.isascii() and told.isdigit():
-            return int(told)
-        try:
-            return os.get_terminal_size(self.host.stdout.fileno()).columns or COLUMNS_MIN
-        except OSError:
-            return COLUMNS_MIN
+        return int(told) if told.isascii() and told.isdigit() else size_of(self.host.stdout).columns
 
     @property
     def _room(self) -> float:

@@ -14,14 +14,13 @@ from typing import Final, Self
 
 from bankctl.printing.keyboard import keyboard_of
 from bankctl.printing.output import Host
-from bankd.commandline.terminal import COLUMNS
+from bankd.commandline.terminal import size_of
 
 ENTER: Final = "\x1b[?1049h\x1b[?25l"  # switch to the alternate screen, and hide the cursor
 LEAVE: Final = "\x1b[?25h\x1b[?1049l"
 HOME, END_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 QUIT: Final = (b"q", b"Q", b"")  # an empty key means that the terminal is gone
 CTRL_Z: Final = b"\x1a"
-ROWS: Final = 24  # of a terminal whose size is not known
 RESIZE_S: Final = 0.1  # how soon a new size of the window is noticed
 
 Picture = Callable[[int, int], Sequence[str]]  # takes the window's columns and rows, and returns its lines
@@ -51,7 +50,7 @@ class Screen:
         """
         drawn_size = None
         while True:
-            if (size := self.size()) != drawn_size:
+            if (size := size_of(self._stdout)) != drawn_size:
                 self._draw(picture(*size))
                 drawn_size = size
             left_s = until_s - time.monotonic()
@@ -63,14 +62,6 @@ class Screen:
             if key == CTRL_Z and hasattr(signal, "SIGTSTP"):
                 self._stop_process()
                 drawn_size = None
-
-    def size(self) -> tuple[int, int]:
-        """Return the columns and rows of the window."""
-        try:
-            columns, rows = os.get_terminal_size(self._stdout.fileno())
-        except OSError:
-            return COLUMNS, ROWS
-        return columns or COLUMNS, rows or ROWS
 
     def _draw(self, lines: Sequence[str]) -> None:
         drawn = "\r\n".join(f"{line}{END_OF_LINE}" for line in lines)

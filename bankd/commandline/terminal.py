@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import BinaryIO, ClassVar, Final, TextIO
+from typing import BinaryIO, ClassVar, Final, Self, TextIO
 
 from bankd.errors import Exit, NodeError
 from bankd.status import MembershipReport
@@ -19,7 +19,7 @@ from bankd.units import byte_size
 CLEAR_LINE: Final = "\r\x1b[K"
 REDRAW_S: Final = 0.2
 BAR_CELLS: Final = 30
-COLUMNS: Final = 80  # of a terminal whose size is not known
+COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 
 
 class Progress:
@@ -45,6 +45,12 @@ class Progress:
         self._started_s = now_s()
         self._redraw_at_s = self._started_s + REDRAW_S
         self._done = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.hide()
 
     def advance(self, count: int, doing: str = "") -> None:
         """Count so many more as done. Draw the bar if the last time was REDRAW_S ago, or all is done."""
@@ -75,7 +81,7 @@ class Progress:
         counts = f"{self._format(self._done)}/{self._format(self._total)}"
         line = f"{doing} [{bar}] {counts}  {100 * self._done // self._total}%  {rate}/s".lstrip()
         # A longer line would wrap, and only its last part be drawn over.
-        self._write(f"{CLEAR_LINE}{line[: width_of(self._stream) - 1]}")
+        self._write(f"{CLEAR_LINE}{line[: size_of(self._stream).columns - 1]}")
 
     def hide(self) -> None:
         if self._enabled:
@@ -119,11 +125,13 @@ class MembershipProgress:
             self._note(stage)
 
 
-def width_of(terminal: TextIO) -> int:
+def size_of(terminal: TextIO) -> os.terminal_size:
+    """Return the size of a terminal. Where the system knows none, or reports 0, the usual one is assumed."""
     try:
-        return os.get_terminal_size(terminal.fileno()).columns or COLUMNS  # 0: a terminal without a known size
+        columns, rows = os.get_terminal_size(terminal.fileno())
     except OSError:
-        return COLUMNS
+        columns, rows = 0, 0
+    return os.terminal_size((columns or COLUMNS, rows or ROWS))
 
 
 class NotConfirmed(NodeError):

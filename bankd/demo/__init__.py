@@ -26,7 +26,6 @@ class DemoFailed(NodeError):
     """The demo could not continue: a process did not come up, or what the tour saw was wrong."""
 
     reason: ClassVar[str] = "DEMO_FAILED"
-    exit_code: ClassVar[Exit] = Exit.UNHEALTHY
 
 
 def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:

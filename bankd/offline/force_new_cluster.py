@@ -16,12 +16,14 @@ Limits: the ledger must fit into memory, and a snapshot and a new log onto the d
 
 import secrets
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import ClassVar, Final
 
 import attrs
 
 from bankd.client import SyncBankClient
+from bankd.client.results import rfc3339
 from bankd.commandline.output import show, show_outcome, warn_ignored
 from bankd.commandline.terminal import confirm
 from bankd.config import Config
@@ -31,7 +33,6 @@ from bankd.core.raft.quorum import has_quorum
 from bankd.errors import DataDirForeign, Exit, FileUnusable, NodeError
 from bankd.offline.findings import counted
 from bankd.offline.restore import base_index_after, create_with_state
-from bankd.offline.rows import rfc3339
 from bankd.offline.start_forecast import Outcome
 from bankd.offline.verify import examine, require_data_dir
 from bankd.snapshot.history_reads import HistoryFiles
@@ -90,8 +91,7 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
     disk, path = OsDisk(), Path(config.node.data_dir)
     if not path.is_dir():
         raise FileUnusable(f"{path} is not a directory (correct node.data_dir, or mount its disk)")
-    lock = disk.lock(path)
-    try:
+    with closing(disk.lock(path)):
         if not dry_run:
             finish_replacement(disk, path)
         survivor = check_survivor(config)
@@ -109,8 +109,6 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
                 f"--give-up {name}",
             )
         identity = create_cluster(survivor, config, disk, lambda: secrets.randbits(64))
-    finally:
-        lock.close()
     show_outcome("\n" + "\n".join(_result_lines(survivor, identity, path)))
     return Exit.OK
 

@@ -16,11 +16,12 @@ from typing import Final
 
 import attrs
 
+from bankd.client.results import rfc3339
 from bankd.errors import Exit, FileUnusable, NodeError
 from bankd.offline.files import Unreadable, first_bytes, is_directory, list_names, read_file
 from bankd.offline.findings import Json, field_lines, identity_json, number_json, numbers_json
 from bankd.offline.history_check import with_ids_checked
-from bankd.offline.rows import DAMAGE, Row, held_configuration, rfc3339, segment_rows
+from bankd.offline.rows import Row, damage_row, held_configuration, segment_rows
 from bankd.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
@@ -135,8 +136,7 @@ def _wal_rows(paths: list[Path]) -> Iterator[tuple[Path, Row]]:
         try:
             data = read_file(path)
         except Unreadable as unreadable:
-            message = f"expected {unreadable.expected}"
-            yield path, Row(sequence, unreadable.offset, DAMAGE, message, {"message": message})
+            yield path, damage_row(sequence, unreadable.offset, unreadable.expected)
             continue
         for row in segment_rows(data, path, sequence):
             yield path, row

@@ -24,6 +24,7 @@ from typing import ClassVar, Final
 
 import attrs
 import trio
+from trio_util import move_on_when
 
 from bankd.client import BankClient, SyncBankClient
 from bankd.commandline.output import show_outcome
@@ -252,8 +253,7 @@ async def serve_until_member(
     started = trio.Event()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_serve, config, environment, shutdown, started)
-        async with trio.open_nursery() as changing:
-            changing.start_soon(_cancel_after, shutdown, changing.cancel_scope)
+        async with move_on_when(shutdown.wait):
             async with client:
                 if has_begun:
                     await started.wait()
@@ -267,11 +267,6 @@ async def _replace_node(config: Config, client: BankClient, watch: Watch) -> Mem
         return await client.cluster.replace_node(name, name, watch=watch, timeout_s=NO_END_S)
     except BankError as error:
         raise NotRecovered(f"{error} (run the same command again to continue)") from error
-
-
-async def _cancel_after(event: trio.Event, scope: trio.CancelScope) -> None:
-    await event.wait()
-    scope.cancel()
 
 
 async def _serve(config: Config, environment: Environment, shutdown: trio.Event, started: trio.Event) -> None:

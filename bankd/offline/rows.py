@@ -5,12 +5,12 @@ the bytes say, whichever node wrote them. Bytes that cannot be read have a row t
 """
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import assert_never
 
 import attrs
 
+from bankd.client.results import rfc3339
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST
@@ -52,13 +52,13 @@ def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[Row]
     try:
         header, owner = parse_header(data, path)
     except HeaderDamaged as damage:
-        yield _damage(sequence, 0, str(damage))
+        yield damage_row(sequence, 0, str(damage))
         place = first_place_without_header(data)
     else:
         sequence = header.sequence
         yield _header_row(header, owner)
         if (expected := cut_short(header, len(data))) is not None:
-            yield _damage(sequence, len(data), expected)
+            yield damage_row(sequence, len(data), expected)
         place = first_place(data, header)
     if place is not None:
         for found in scan(data, place):
@@ -88,12 +88,12 @@ def _found_rows(sequence: int | None, found: Found) -> Iterator[Row]:
             yield Row(sequence, place.offset, "unfinished", found.reason, {"reason": found.reason}, place.number)
         case Corruption():
             yield from _record_rows(sequence, place, found.records)
-            yield _damage(sequence, place.offset, str(found), place.number)
+            yield damage_row(sequence, place.offset, str(found), place.number)
         case _:
             assert_never(found)
 
 
-def _damage(sequence: int | None, offset: int, expected: str, batch: int | None = None) -> Row:
+def damage_row(sequence: int | None, offset: int, expected: str, batch: int | None = None) -> Row:
     message = f"expected {expected}"
     return Row(sequence, offset, DAMAGE, message, {"message": message}, batch)
 
@@ -170,12 +170,3 @@ def held_configuration(body: bytes) -> tuple[str, Json]:
     holds: Json = {"voters": voters, "voters_outgoing": outgoing, "learners": learners}
     holds |= {"addresses": dict(sorted(addresses.items())), "cluster_version": configuration.version}
     return text, holds
-
-
-def rfc3339(time_ns: int) -> str:
-    seconds, rest = divmod(time_ns, 10**9)
-    try:
-        whole = datetime.fromtimestamp(seconds, UTC)
-    except (OverflowError, ValueError):
-        return str(time_ns)  # beyond the year 9999: no clock of ours said so
-    return f"{whole:%Y-%m-%dT%H:%M:%S}.{rest:09}Z"

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import attrs
 
-from bankd.commandline.terminal import Progress, width_of
+from bankd.commandline.terminal import Progress, size_of
 from bankd.errors import DataDirUnusable, FileUnusable
 from bankd.offline.files import list_names
 from bankd.offline.findings import DAMAGED, NOT_CHECKED, NOT_READ_BACK, SET_ASIDE, SOUND, FileLine, Finding
@@ -66,7 +66,7 @@ def run(data_dir: Path, *, as_table: bool, show: Callable[[str], object] = print
     with shared_lock(data_dir):
         report = verify(data_dir)
     if as_table:
-        show(as_text(report, width_of(sys.stdout) if sys.stdout.isatty() else None))
+        show(as_text(report, size_of(sys.stdout).columns if sys.stdout.isatty() else None))
     else:
         show(json.dumps(as_json(report)))
     return report.exit_code
@@ -84,8 +84,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
     segments, snapshot_files = _files(data_dir / WAL, SEGMENT_SUFFIX), _files(data_dir / SNAPSHOTS, SNAPSHOT_SUFFIXES)
     # The log is read, and then replayed.
     total_bytes = sum(path.stat().st_size for path in (*segments, *segments, *snapshot_files))
-    progress = Progress(sys.stderr, total_bytes, in_bytes=True)
-    try:
+    with Progress(sys.stderr, total_bytes, in_bytes=True) as progress:
         snapshots = _check_snapshots(snapshot_files, identity, progress)
         history_files, history_damages = check_files(
             data_dir, {file for one in snapshots for file in one.history_files}
@@ -97,8 +96,6 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
         state = check_state(data_dir, log, owner)
         replay = Replay()
         _replay(replay, log, snapshots, progress)
-    finally:
-        progress.hide()
     repeated = None if history_damages else find_repeated_id(replay.ledger, replay.history)
     ledger, marker, peers = replay.summary(), check_marker(data_dir), check_peers(data_dir)
     is_written = log.damages or state.lines or any(line.batches for line in log.files)

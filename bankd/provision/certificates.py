@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bankd.address import split_address
-from bankd.commandline.output import show_outcome, tell
+from bankd.commandline.output import show_outcome, tell, warn_ignored
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
@@ -176,7 +176,7 @@ def run(
         if len(names) > 1:
             raise UsageError(f"a CA is for one cluster, and not for {' and '.join(names)} (use --dir for another one)")
         if hosts:
-            tell("warning: --host is ignored: a CA has no hosts (give it for the certificate of a node or a gateway)\n")
+            warn_ignored("--host", "a CA has no hosts (give it for the certificate of a node or a gateway)")
         ca = make_ca(names[0], now, days or CA_DAYS)
         _write(directory, {CA: ca}, replace=replace)
         _report(directory / CA, ca, f"the CA of cluster {names[0]}", "bankd cert node ID ..., for all nodes")

@@ -5,9 +5,7 @@ node. If other machines can reach the nodes, the files enable TLS and authentica
 its certificate.
 """
 
-import os
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import Final
 
 from bankd.address import is_loopback, is_unspecified, join_address, split_address
@@ -15,8 +13,8 @@ from bankd.commandline.output import show_outcome
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import MEMBERS_MAX, InvalidValue, parse_name
 from bankd.config.render import annotated_file
-from bankd.errors import Exit, FileUnusable
-from bankd.temporary import replace_files
+from bankd.errors import Exit
+from bankd.temporary import write_new_files
 
 FILE: Final = "bankd.toml"
 PORT: Final = 7401
@@ -46,7 +44,7 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
             raise UsageError(f"{file} is one file, and each node gets its own: {', '.join(names)} (leave {file} out)")
         values = {name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)}
     shared = {"cluster.name": cluster}
-    write_new({name: annotated_file(shared | own) for name, own in values.items()})
+    write_new_files({name: annotated_file(shared | own) for name, own in values.items()})
     show_outcome("\n".join(next_steps(list(values), list(members), cluster, has_tls=has_tls)))
     return Exit.OK
 
@@ -93,14 +91,6 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
         values |= {"tls.certificate": f"certs/{node}.pem", "tls.key": f"certs/{node}.key", "tls.ca": "certs/ca.pem"}
         values["auth.tokens"] = CALLERS
     return values
-
-
-def write_new(texts: Mapping[str, str]) -> None:
-    """Write all files, or none."""
-    for name in texts:
-        if os.path.lexists(name):
-            raise FileUnusable(f"{name} exists and was not changed (choose another name)")
-    replace_files({Path(name): (text.encode(), None) for name, text in texts.items()})
 
 
 def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_tls: bool) -> Iterator[str]:

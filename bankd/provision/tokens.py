@@ -17,7 +17,7 @@ from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
 from bankd.errors import Exit, FileUnusable
 from bankd.file_errors import read_small_file
-from bankd.temporary import replace_files, replacing
+from bankd.temporary import replace_files, replacing, write_new_files
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"
 
@@ -60,7 +60,7 @@ def add(
     # The caller is added only if its token has reached the user, because it cannot be shown again.
     with replacing({file: ("\n".join([text or HEAD, _header(name), *lines, ""]).encode(), None)}):
         if token_file is not None:
-            _write_token(token_file, token)
+            write_new_files({str(token_file): f"{token}\n"}, mode=0o600)
         elif token:
             _print_token(token, name)
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
@@ -76,12 +76,6 @@ def _print_token(token: str, name: str) -> None:
         discard_output(sys.stdout)
         why = "the reader of stdout has left" if isinstance(error, BrokenPipeError) else error
         raise OutputUnusable(f"{name} was not added, because its token cannot be shown: {why}") from None
-
-
-def _write_token(file: Path, token: str) -> None:
-    if os.path.lexists(file):
-        raise FileUnusable(f"{file} exists and was not changed (choose another name)")
-    replace_files({file: (f"{token}\n".encode(), 0o600)})
 
 
 def revoke(file: Path, name: str) -> int:

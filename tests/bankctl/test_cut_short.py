@@ -8,7 +8,6 @@ from io import BytesIO, StringIO
 
 import pytest
 
-from bankctl.batch import sender
 from bankctl.cli import run
 from bankctl.commands import account_import, export
 from bankctl.printing.output import Host
@@ -43,8 +42,7 @@ def full():
 @pytest.fixture(autouse=True)
 def small_chunks(server, monkeypatch):
     server.reads = CLUSTER_VERSION_NEWEST
-    monkeypatch.setattr(sender, "CHUNK_ROWS", 2)
-    monkeypatch.setattr(account_import, "CHUNK_ROWS", 2)
+    monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 2)
     monkeypatch.setattr(export, "PAGE_ROWS", 1)
 
 

@@ -18,7 +18,7 @@ from typing import Final, TextIO
 import attrs
 
 from bankd.commandline.output import Output, require_writable, show, tell
-from bankd.commandline.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals, width_of
+from bankd.commandline.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals, size_of
 from bankd.errors import Exit
 from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, run_seed, work_of
 from bankd.simulator.campaign.workers import Lost, results
@@ -148,7 +148,7 @@ class Progress:
         self._next_s = self._now_s() + self._pause_s
         line = f"{campaign.runs} seeds{GAP}{len(campaign.failures)} violations{GAP}{rates(campaign)}"
         # A longer line would wrap, and only its last part be redrawn.
-        line = f"{CLEAR_LINE}{line[: width_of(self._stream) - 1]}" if self._redraws else f"{line}\n"
+        line = f"{CLEAR_LINE}{line[: size_of(self._stream).columns - 1]}" if self._redraws else f"{line}\n"
         tell(line, to=self._stream)
 
     def hide(self) -> None:

@@ -103,7 +103,7 @@ def test_a_second_run_opens_nothing_and_says_so(ask, server):
 
 
 def test_it_continues_after_a_failure(ask, server, monkeypatch):
-    monkeypatch.setattr(account_import, "CHUNK_ROWS", 2)
+    monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 2)
     file = b"account\na\nb\nc\nd\n"
     server.script(
         Answer(), Answer(), Answer(), *[Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "no"))] * 2

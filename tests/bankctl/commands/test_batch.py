@@ -8,7 +8,7 @@ import pytest
 
 from bankctl.batch.ids import requests_for
 from bankctl.batch.reader import FILE_BYTES_MAX, read_batch
-from bankctl.batch.sender import CHUNK_ROWS
+from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.lookups import ONE_BY_ONE_MAX
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.core.ledger.commands import SubmitTransfers
