@@ -47,60 +47,55 @@ def import_accounts(
     for sentence in ignored_options(content, form_of(file, format), ACCOUNTS, encoding, ignore):
         context.printer.warn(sentence)
     tally = Tally(context, file, len(accounts), GO_ON)
-    context.printer.listing(Listing("rows", COLUMNS, Opening(context, accounts, tally).results(), line_of))
+    context.printer.listing(Listing("rows", COLUMNS, results(context, accounts, tally), line_of))
     return tally.finish()
 
 
-class Opening:
-    """Opens accounts and gives a result for each, in order."""
+def results(context: CommandContext, accounts: Sequence[NewAccount], tally: Tally) -> Iterator[Row]:
+    """Open the accounts, and yield a result for each, in order."""
+    last_index = context.last_index() if accounts else 0
+    for start, chunk in tally.chunks(accounts):
+        outcomes = open_chunk(context, tally, chunk)
+        rows = [row_of(start + place + 1, row, outcomes[place], last_index) for place, row in enumerate(chunk)]
+        errors = [outcome if isinstance(outcome, BankError) else None for outcome in outcomes]
+        tally.add([(str(row["status"]), error) for row, error in zip(rows, errors, strict=True)])
+        for row, shown in zip(chunk, rows, strict=True):
+            if shown["account"] != row.account:
+                context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.former!r}")
+        yield from rows
 
-    def __init__(self, context: CommandContext, accounts: Sequence[NewAccount], tally: Tally) -> None:
-        self._context = context
-        self._accounts = accounts
-        self._tally = tally
 
-    def results(self) -> Iterator[Row]:
-        last_index = self._context.last_index() if self._accounts else 0
-        for start, chunk in self._tally.chunks(self._accounts):
-            outcomes = self._open(chunk)
-            rows = [row_of(start + place + 1, row, outcomes[place], last_index) for place, row in enumerate(chunk)]
-            errors = [outcome if isinstance(outcome, BankError) else None for outcome in outcomes]
-            self._tally.add([(str(row["status"]), error) for row, error in zip(rows, errors, strict=True)])
-            for row, shown in zip(chunk, rows, strict=True):
-                if shown["account"] != row.account:
-                    self._context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.former!r}")
-            yield from rows
+def open_chunk(context: CommandContext, tally: Tally, chunk: Sequence[NewAccount]) -> list[Outcome]:
+    outcomes: list[Outcome] = [Unavailable(NOT_SENT)] * len(chunk)
+    if tally.may_send:
+        tally.sending(len(chunk))
+        try:
+            run_tasks(lambda: open_side_by_side(context, chunk, outcomes))
+        except KeyboardInterrupt:
+            tally.is_interrupted = True
+    return outcomes
 
-    def _open(self, chunk: Sequence[NewAccount]) -> list[Outcome]:
-        outcomes: list[Outcome] = [Unavailable(NOT_SENT)] * len(chunk)
-        if self._tally.may_send:
-            self._tally.sending(len(chunk))
-            try:
-                run_tasks(lambda: self._open_side_by_side(chunk, outcomes))
-            except KeyboardInterrupt:
-                self._tally.is_interrupted = True
-        return outcomes
 
-    async def _open_side_by_side(self, chunk: Sequence[NewAccount], outcomes: list[Outcome]) -> None:
-        """Fill in `outcomes`. After a failure of the cluster no further row begins: each would wait as long again."""
-        has_failed = False
+async def open_side_by_side(context: CommandContext, chunk: Sequence[NewAccount], outcomes: list[Outcome]) -> None:
+    """Fill in `outcomes`. After a failure of the cluster no further row begins: each would wait as long again."""
+    has_failed = False
 
-        async def open_one(place: int) -> None:
-            nonlocal has_failed
-            if has_failed:
-                return
-            try:
-                timeout_s = self._context.left_s() or LOOK_UP_S
-                outcomes[place] = OutcomeUnknown(IN_DOUBT)
-                outcomes[place] = await open_account(bank, chunk[place], timeout_s)
-            except OutOfTime:
-                has_failed = True
-            except BankError as error:
-                outcomes[place] = error
-                has_failed |= exit_code(error) not in CONTINUES_AFTER
+    async def open_one(place: int) -> None:
+        nonlocal has_failed
+        if has_failed:
+            return
+        try:
+            timeout_s = context.left_s() or LOOK_UP_S
+            outcomes[place] = OutcomeUnknown(IN_DOUBT)
+            outcomes[place] = await open_account(bank, chunk[place], timeout_s)
+        except OutOfTime:
+            has_failed = True
+        except BankError as error:
+            outcomes[place] = error
+            has_failed |= exit_code(error) not in CONTINUES_AFTER
 
-        async with self._context.make_client(BankClient) as bank:
-            await for_each(range(len(chunk)), open_one)
+    async with context.make_client(BankClient) as bank:
+        await for_each(range(len(chunk)), open_one)
 
 
 async def open_account(bank: BankClient, row: NewAccount, timeout_s: float) -> Account:

@@ -106,10 +106,9 @@ def save(
         raise usage("a backup is one file, or a part of a folder", "name a FILE, or --to-dir DIR")
     if file is not None:
         refuse_target(Path(file), force)
+        context.reached = Reached(f"{file} was not written", "no partial file is left")
     else:
         make_folder(Path(str(to_dir)))
-    context.reached = Reached(f"{file or to_dir} was not written", "no partial file is left")
-    if file is None:
         context.reached = Reached(f"no backup was added to {to_dir}", "the next run keeps the files that are complete")
     nodes = sources(ask_nodes(context), node)
     at_least = 0 if stale else acknowledged_index(context)
