@@ -4,6 +4,7 @@ Calls belong to one part if they share an account or an id. `@opening` pays ever
 that can be seen: if its balance is read, or if the openings could bring it to its limit.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from typing import Final
@@ -74,17 +75,13 @@ class Part:
             [call for call in self.calls if call.return_ns is not None], key=lambda call: (call.return_ns, call.number)
         )
 
-    def in_progress(self, number: int) -> list[Call]:
-        """All calls made before this return that had not returned earlier, in the order of the calls."""
-        return self._in_progress[number]
-
     def related(self, number: int) -> list[Call]:
-        """Those of them that are connected with the returning call. The others can be put in order later.
+        """The calls in progress at this return that are connected with it. The others can be put in order later.
 
         Those that return first come first, which is often their order.
         """
         names = set(self.returns[number].names)
-        left, related = self.in_progress(number), list[Call]()
+        left, related = self._in_progress[number], list[Call]()
         while near := [call for call in left if not names.isdisjoint(call.names)]:
             related += near
             left = [call for call in left if names.isdisjoint(call.names)]
@@ -93,6 +90,7 @@ class Part:
 
     @cached_property
     def _in_progress(self) -> list[list[Call]]:
+        """For each return, all calls made before it that had not returned earlier, in the order of the calls."""
         by_call = sorted(self.calls, key=lambda call: (call.call_ns, call.number))
         current: list[Call] = []
         windows: list[list[Call]] = []
@@ -170,10 +168,7 @@ def _opening_shows(calls: Iterable[Call]) -> bool:
 
 
 def _asked_again(calls: Iterable[Call]) -> list[Call]:
-    carriers: dict[Name, int] = {}
-    for call in calls:
-        for name in call.names:
-            carriers[name] = carriers.get(name, 0) + 1
+    carriers = Counter(name for call in calls for name in call.names)
     return [
         attrs.evolve(call, asked_again=any(kind != "account" and carriers[kind, id_] > 1 for kind, id_ in call.names))
         for call in calls

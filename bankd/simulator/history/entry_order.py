@@ -11,8 +11,6 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-import attrs
-
 from bankd.simulator.history.calls import connected
 from bankd.simulator.history.decisions import OPENED, OPENING_LIMIT_EXCEEDED, BalanceOf, Decision, moves
 from bankd.simulator.history.hypotheses import Hypotheses, Hypothesis
@@ -33,13 +31,7 @@ def fits_in_some_order(group: Sequence[Decision], index: int, hypotheses: Hypoth
 
     Only the hypotheses in which they do are kept, extended where they must be.
     """
-    found: list[Hypothesis] = []
-    for hypothesis in hypotheses.hypotheses:
-        fitting = _fitting(group, index, hypothesis, hypotheses)
-        if fitting is None:
-            return None
-        found += fitting
-    return hypotheses.keep(found)
+    return hypotheses.extend_all(lambda hypothesis: _fitting(group, index, hypothesis, hypotheses))
 
 
 def misfits(group: Sequence[Decision], hypotheses: Hypotheses) -> list[Decision]:
@@ -67,31 +59,19 @@ def _fitting(
     return [hypothesis] if ordered else _extended(group, index, hypothesis, hypotheses)
 
 
-@attrs.define(eq=False, init=False)
 class Search:
     """A walk through the sets of decisions placed, depth first. A set is a mask of bits."""
-
-    _group: Sequence[Decision]
-    _hypotheses: Hypotheses
-    _looks_left: int
-    _rows: list[deque[int]]  # of each record, what is not placed yet
-    _record_of: list[int]  # which of these a decision belongs to
-    _placed: int
-    _seen: set[int]
-    _balances: Balances
 
     def __init__(self, group: Sequence[Decision], hypotheses: Hypotheses) -> None:
         self._group = group
         self._hypotheses = hypotheses
         self._looks_left = LOOKS_MAX
-        places = {record: place for place, record in enumerate(dict.fromkeys(decision[5] for decision in group))}
-        self._record_of = [places[decision[5]] for decision in group]
-        self._rows = [deque() for _ in places]
-        for number, place_ in enumerate(self._record_of):
-            self._rows[place_].append(number)
+        self._rows: dict[int, deque[int]] = {}  # of each record, what is not placed yet
+        for number, decision in enumerate(group):
+            self._rows.setdefault(decision[5], deque()).append(number)
         self._placed = 0
-        self._seen = set()
-        self._balances = {}
+        self._seen: set[int] = set()
+        self._balances: Balances = {}
 
     def any_order(self, balance_of: BalanceOf) -> bool | None:
         """Whether there is one; None: not found out within LOOKS_MAX."""
@@ -104,14 +84,14 @@ class Search:
                 return True
             number = next(choices, None)
             if number is not None:
-                self._rows[self._record_of[number]].popleft()
+                self._rows[self._group[number][5]].popleft()
                 self._post(number, 1)
                 self._seen.add(self._placed)
                 path.append((number, choices))
                 choices = self._choices()
             elif path:
                 number, choices = path.pop()
-                self._rows[self._record_of[number]].appendleft(number)
+                self._rows[self._group[number][5]].appendleft(number)
                 self._post(number, -1)
             else:
                 return False
@@ -120,7 +100,7 @@ class Search:
     def _choices(self) -> Iterator[int]:
         """What may come next: one decision that moved nothing, if one fits, or else any that fits."""
         moving: list[int] = []
-        for rows in self._rows:
+        for rows in self._rows.values():
             if rows:
                 self._looks_left -= 1
                 if self._hypotheses.fits(self._group[rows[0]], self._balances.__getitem__):

@@ -160,9 +160,7 @@ class Evidence:
 
     def _plain_rows(self, number: int, operation: Move, statuses: bytes, index: int) -> None:
         """All of them decided at this index, with nothing more to say. The hot path, hence inline."""
-        group = self.groups.get(index)
-        if group is None:
-            group = self.groups[index] = []
+        group = self.groups.setdefault(index, [])
         file = self._decided.setdefault
         for tx_id, source, target, amount, status in zip(
             operation.tx_ids, operation.sources, operation.targets, operation.amounts, statuses, strict=True
@@ -182,7 +180,7 @@ class Evidence:
         if status == ROW_MALFORMED:
             return
         if status == ROW_ID_CONFLICT:
-            self._contradict(key, asked, result.differs.get(row, ()), number)
+            self._contradictions.append(Contradiction(key, asked, result.differs.get(row, ()), number))
             return
         decided = result.decided.get(row, record.index)
         if decided is None:
@@ -207,7 +205,7 @@ class Evidence:
                 self._file(key, (*asked, opening_status(opened), None, number, decided))
                 self._mention(key, record, number, carried=True)
             case Conflict(differs=differs):
-                self._contradict(key, asked, differs, number)
+                self._contradictions.append(Contradiction(key, asked, differs, number))
             case None | Opened():
                 if record.result is not None:
                     self.unjudged += 1
@@ -221,9 +219,6 @@ class Evidence:
 
     def _carry(self, key: Key, number: int) -> None:
         self._carriers.setdefault(key, []).append(number)
-
-    def _contradict(self, key: Key, asked: Asked, differs: tuple[str, ...], number: int) -> None:
-        self._contradictions.append(Contradiction(key, asked, differs, number))
 
     def _file(self, key: Key, decision: Decision) -> None:
         if self._decided.setdefault(key, decision) is decision:
@@ -262,11 +257,7 @@ class Evidence:
             decision = (account, account, result.balance, BALANCE_READ, None, number, index)
         else:
             decision = (account, account, 0, NO_ACCOUNT_READ, None, number, index)
-        reads = self.reads.get(index)
-        if reads is None:
-            self.reads[index] = [decision]
-        else:
-            reads.append(decision)
+        self.reads.setdefault(index, []).append(decision)
 
     def _outcome(self, number: int, record: Record, operation: OutcomeOf) -> None:
         self.operations += 1

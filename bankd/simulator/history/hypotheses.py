@@ -18,7 +18,8 @@ about them are counted, but no longer judged.
 """
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import reduce
 from typing import Final
 
 import attrs
@@ -84,9 +85,13 @@ class Hypotheses:
 
     def judge(self, reads: Sequence[Decision], index: int) -> bool | None:
         """Keep the hypotheses in which all of these fit together, extended where they must be. None: too many ways."""
+        return self.extend_all(lambda hypothesis: self.extensions(hypothesis, reads, index, self.view(hypothesis)))
+
+    def extend_all(self, extend: Callable[[Hypothesis], list[Hypothesis] | None]) -> bool | None:
+        """Replace each hypothesis by its extensions, and say whether any is left. None: there are too many."""
         found: list[Hypothesis] = []
         for hypothesis in self.hypotheses:
-            extensions = self.extensions(hypothesis, reads, index, self.view(hypothesis))
+            extensions = extend(hypothesis)
             if extensions is None:
                 return None
             found += extensions
@@ -182,8 +187,7 @@ class Hypotheses:
     def _extended(self, hypothesis: Hypothesis, number: int) -> Hypothesis:
         source, target, amount = self.unknown[number].asked
         deltas = dict(hypothesis.deltas)
-        deltas[source] = deltas.get(source, 0) - amount
-        deltas[target] = deltas.get(target, 0) + amount
+        move_money(deltas, source, target, amount)
         opened = hypothesis.opened | {target} if self.unknown[number].opens else hypothesis.opened
         return Hypothesis(hypothesis.added | {number}, deltas, opened)
 
@@ -191,22 +195,17 @@ class Hypotheses:
         """Make these the hypotheses; what all of them added becomes known."""
         common = frozenset.intersection(*(hypothesis.added for hypothesis in hypotheses))
         for number in common:
-            self._post(self.unknown[number])
+            move_money(self.balances, *self.unknown[number].asked)
         self._settled |= common
         self._settled_keys |= {self.unknown[number].key for number in common}
-        self.hypotheses = [self._hypothesis_of(hypothesis.added - common) for hypothesis in hypotheses]
+        self.hypotheses = [reduce(self._extended, sorted(one.added - common), Hypothesis()) for one in hypotheses]
         self.special = self.given_up.union(*(hypothesis.deltas for hypothesis in self.hypotheses))
 
-    def _post(self, write: UnknownWrite) -> None:
-        source, target, amount = write.asked
-        self.balances[source] = self.balances.get(source, 0) - amount
-        self.balances[target] = self.balances.get(target, 0) + amount
 
-    def _hypothesis_of(self, added: frozenset[int]) -> Hypothesis:
-        hypothesis = Hypothesis()
-        for number in sorted(added):
-            hypothesis = self._extended(hypothesis, number)
-        return hypothesis
+def move_money(balances: dict[AccountId, int], source: AccountId, target: AccountId, amount: int) -> None:
+    """Move an amount without any check. An account that is missing begins at 0."""
+    balances[source] = balances.get(source, 0) - amount
+    balances[target] = balances.get(target, 0) + amount
 
 
 def _concerned(decision: Decision) -> set[AccountId]:

@@ -9,6 +9,7 @@ probably saw all writes that returned before some pause between returns, and a c
 import heapq
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import groupby, pairwise
 from math import log1p
 from typing import Final
@@ -46,7 +47,6 @@ class Reading:
     overlapping: int
     moved: int
     _moments: list[tuple[int, int, float]] = attrs.field(init=False)  # how many of `free` came before, when, the cost
-    _halves: list[list[Sum]] = attrs.field(init=False, factory=list)
 
     def __attrs_post_init__(self) -> None:
         returns = [self.effect.called, *[_returned(write) for write in self.free], 2**100]
@@ -78,7 +78,7 @@ class Reading:
 
     def ways(self, level: int = 0) -> list[tuple[float, int]]:
         """The sets of writes that may have come before, the likeliest first, each with its cost."""
-        first, second = self._sums()
+        first, second = self._sums
         by_sum: dict[int, list[int]] = defaultdict(list)
         for moved, some in second:
             by_sum[moved].append(some)
@@ -86,23 +86,21 @@ class Reading:
         return heapq.nsmallest(WAYS_MAX, [(self._cost(some), some | self.before) for some in found])
 
     def possible(self, level: int) -> bool:
-        first, second = self._sums()
+        first, second = self._sums
         sums = {moved for moved, _ in second}
         return any(self.moved - level - moved in sums for moved, _ in first)
 
-    def _sums(self) -> list[list[Sum]]:
+    @cached_property
+    def _sums(self) -> tuple[list[Sum], list[Sum]]:
         """Of all subsets of each half.
 
         Of too many writes, the outermost are taken to be in the order of their returns.
         """
-        if not self._halves:
-            read = _returned(self.effect)
-            near = sorted(self.free, key=lambda write: abs(_returned(write) - read))
-            sure = [write for write in near[FREE_MAX:] if _returned(write) < read]
-            start = sum(write.changes[self.account] for write in sure), sum(1 << write.number for write in sure)
-            self._halves.append(self._subsets(start, near[:FREE_MAX:2]))
-            self._halves.append(self._subsets((0, 0), near[1:FREE_MAX:2]))
-        return self._halves
+        read = _returned(self.effect)
+        near = sorted(self.free, key=lambda write: abs(_returned(write) - read))
+        sure = [write for write in near[FREE_MAX:] if _returned(write) < read]
+        start = sum(write.changes[self.account] for write in sure), sum(1 << write.number for write in sure)
+        return self._subsets(start, near[:FREE_MAX:2]), self._subsets((0, 0), near[1:FREE_MAX:2])
 
     def _subsets(self, start: Sum, writes: Iterable[Effect]) -> list[Sum]:
         subsets = [start]

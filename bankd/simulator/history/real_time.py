@@ -55,20 +55,15 @@ class RealTime:
         return list(found.values())
 
     def bounds(self) -> "Bounds":
-        return Bounds([(known[2], place) for place, known in self._by_place.items()],
-                      [(known[0], place) for place, known in self._by_place.items()])  # fmt: skip
+        return Bounds(sorted((known[2], place) for place, known in self._by_place.items()))
 
 
 class Bounds:
-    """Says which log indexes something can have, given when it was called and when it returned."""
+    """Says which log indexes a write can have, given the sorted times of all returns and their places."""
 
-    def __init__(self, returns: list[tuple[int, int]], calls: list[tuple[int, int]]) -> None:
-        returns.sort()
+    def __init__(self, returns: list[tuple[int, int]]) -> None:
         self._returns = [returned for returned, _ in returns]
         self._highest = list(accumulate((place for _, place in returns), max))
-        calls.sort(reverse=True)
-        self._calls = [-called for called, _ in calls]
-        self._lowest = list(accumulate((place for _, place in calls), min))
 
     def write_min(self, call_ns: int) -> int:
         """The lowest index for a write that was called then: after all that had returned."""

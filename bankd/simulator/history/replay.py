@@ -12,7 +12,7 @@ import attrs
 
 from bankd.simulator.history.decisions import NO_ACCOUNT_READ, OK, OPENED, Decision, Finding, described, fits, moves
 from bankd.simulator.history.entry_order import fits_in_some_order, independent_parts, misfits
-from bankd.simulator.history.hypotheses import Hypotheses
+from bankd.simulator.history.hypotheses import Hypotheses, move_money
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, AccountId
 
 SHOWN_MAX: Final = 6  # decisions of one index in a finding
@@ -41,7 +41,7 @@ class Replay:
                 )
             for decision in part:
                 if moves(decision):
-                    self._post(decision)
+                    move_money(self.balances, *decision[:3])
             if judged is False:
                 self._refute(index, part)
             elif self.hypotheses.given_up:
@@ -96,7 +96,7 @@ class Replay:
             elif not fits(decision, balance_of):
                 break
             elif status == OPENED:
-                self._post(decision)
+                move_money(balances, source, target, amount)
             replayed += 1
         if replayed == len(group):
             return True
@@ -105,15 +105,9 @@ class Replay:
                 self._take_back(decision)
         return False
 
-    def _post(self, decision: Decision) -> None:
-        source, target, amount, _, _, _, _ = decision
-        self.balances[source] = self.balances.get(source, 0) - amount
-        self.balances[target] = self.balances.get(target, 0) + amount
-
     def _take_back(self, decision: Decision) -> None:
         source, target, amount, status, _, _, _ = decision
-        self.balances[source] += amount
-        self.balances[target] -= amount
+        move_money(self.balances, source, target, -amount)
         if status == OPENED:
             del self.balances[target]
 
