@@ -21,6 +21,7 @@ from typing import Final
 from bankd.core.replica.effects import Result
 from bankd.errors import Code, Refusal
 from bankd.simulator.history.records import Balance, Open
+from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
@@ -29,7 +30,6 @@ from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.requests import HistoryRecorder, encoded, resolved
 from bankd.types import LINEARIZABLE, LogIndex, NodeId
 
-MS: Final = 1_000_000
 TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
 ATTEMPTS_MAX: Final = (1, 10)
 PAUSE_NS: Final = (10 * MS, 300 * MS)  # A client pauses between two attempts for a time in this range.

@@ -9,6 +9,12 @@ from bankd.simulator.world.random import PPM
 
 Ts = TypeVarTuple("Ts")
 
+# These are units of time, in nanoseconds.
+US: Final = 1_000
+MS: Final = 1_000 * US
+S: Final = 1_000 * MS
+DAY_NS: Final = 86_400 * S
+
 EPOCH_NS: Final = 1_700_000_000_000_000_000  # An exact wall clock shows this time at the start of a run.
 
 

@@ -23,7 +23,7 @@ from bankd.config.settings import ClusterSection, LimitsSection, NodeSection, Ra
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Balance, Open, Record
 from bankd.simulator.world.client import Client
-from bankd.simulator.world.clocks import EventQueue
+from bankd.simulator.world.clocks import DAY_NS, EventQueue
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.faults import Faults
 from bankd.simulator.world.judges import Judges, Violation
@@ -32,7 +32,7 @@ from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.network import Network
 from bankd.simulator.world.operators import VersionOperator
 from bankd.simulator.world.peers import address_of
-from bankd.simulator.world.plans.plan import NodeTraits, Operation, Plan, Request
+from bankd.simulator.world.plans.plan import Operation, Plan, Request
 from bankd.simulator.world.random import Stream
 from bankd.simulator.world.requests import HistoryRecorder
 from bankd.simulator.world.trace import ReplicaTrace
@@ -45,7 +45,6 @@ REST_NS_MIN: Final = 5_000_000_000
 REST_HEARTBEATS: Final = 5
 PROBE_TIMEOUT_NS_MIN: Final = 300_000_000  # An answer needs six messages, a sync or two, and the turns between them.
 CHECK_CONNECTIONS_NS: Final = 1_000_000_000  # A real node checks its connections this often, too.
-DAY_NS: Final = 86_400 * 10**9
 CLUSTER: Final = "simulated"
 PROBE: Final = AccountId("probe")
 NO_DIGEST: Final = f"{0:016x}"
@@ -118,19 +117,18 @@ class Cluster:
         self._plan = plan
         self._judges = judges
         self._operator: VersionOperator | None = None  # This operator completes the upgrade.
-        traits = plan.traits or (NodeTraits(),) * len(plan.nodes)
         self.nodes = {
             name: Machine(
                 _config(plan, name),
                 CLUSTER_VERSION_NEWEST if name in plan.upgraded else CLUSTER_VERSION_FIRST,
                 plan.limits,
-                node_traits,
+                plan.traits_of(name),
                 plan.disk,
                 plan.seed,
                 self.context,
                 is_upgraded=plan.is_upgraded,
             )
-            for name, node_traits in zip(plan.nodes, traits, strict=True)
+            for name in plan.nodes
         }
         self.clients = [
             self._make_client(number, [operation for operation in plan.operations if operation.client == number])

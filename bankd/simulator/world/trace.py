@@ -15,6 +15,8 @@ from collections.abc import Collection, Sequence
 from hashlib import blake2b
 from typing import Final
 
+import attrs
+
 from bankd.core.ledger.filed import PageWanted, RowsWanted
 from bankd.core.raft.messages import HeartbeatRequest, HeartbeatResponse
 from bankd.core.replica.clocks import ClockMessage
@@ -26,7 +28,7 @@ from bankd.errors import NodeError, Refusal
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plans.plan import Fault, Request
+from bankd.simulator.world.plans.plan import Request
 from bankd.simulator.world.plans.text import fault_text, request_words
 from bankd.simulator.world.raft_text import show_event, show_message, show_persist
 from bankd.types import NodeId
@@ -50,6 +52,9 @@ class Trace:
         self._count += 1
         self._notes[column].append((self._count, now_ns, column, words))
         self.count(now_ns, column, words)
+
+    def fault_began(self, now_ns: int, fault: attrs.AttrsInstance) -> None:
+        self.note(now_ns, WORLD, fault_text(fault))
 
     def count(self, *values: object) -> None:
         """Add these values to the digest."""
@@ -136,9 +141,6 @@ class ReplicaTrace(Trace):
     def answered(self, now_ns: int, client: int, operation: int, result: Result | None) -> None:
         answer = "no answer" if result is None else result.reason if isinstance(result, Refusal) else str(result)
         self.note(now_ns, CLIENTS, f"c{client}.{operation} gets {answer}")
-
-    def fault_began(self, now_ns: int, fault: Fault) -> None:
-        self.note(now_ns, WORLD, fault_text(fault))
 
     def bit_flipped(self, now_ns: int, node: NodeId, flip: Flip) -> None:
         self.note(now_ns, node, f"{node} rots: {flip}")

@@ -10,14 +10,11 @@ or break a rule so that every node refuses it. Clients sometimes use an id again
 from collections.abc import Sequence
 from typing import Final
 
-import attrs
-
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
+from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.plans.plan import READ_MODES, ClockJump, Fault, Move, Operation, Request
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, AccountId, TxId
-
-MS: Final = 1_000_000
 
 CLIENTS: Final = (1, 2, 4, 8, 30, 100, 100, 100)
 ACCOUNTS: Final = (2, 3, 6, 20)
@@ -92,21 +89,14 @@ def _at_a_fault(stream: Stream, faults: Sequence[Fault], safety_ns: int) -> int:
     return min(fault.at_ns + stream.below(lasts_ns + AFTER_FAULT_NS), safety_ns - 1)
 
 
-@attrs.define(eq=False)
 class Caller:
     """Draws the calls one by one."""
 
-    stream: Stream
-    accounts: list[AccountId]
-    balance_max: int = 0
-    rows_max: int = 1
-    move_ppm: int = 0
-    reuses_id_ppm: int = 0
-    _rows: list[Row] = attrs.field(factory=list)  # These rows were sent before.
-    _ids: int = 0
-
-    def __attrs_post_init__(self) -> None:
-        stream = self.stream
+    def __init__(self, stream: Stream, accounts: list[AccountId]) -> None:
+        self.stream = stream
+        self.accounts = accounts
+        self._rows: list[Row] = []  # These rows were sent before.
+        self._ids = 0
         self.balance_max, self.rows_max = stream.pick(BALANCES), stream.pick(ROWS_MAX)
         self.move_ppm, self.reuses_id_ppm = stream.pick(MOVE_PPM), stream.pick(REUSES_ID_PPM)
 

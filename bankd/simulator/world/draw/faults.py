@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from bankd.simulator.world.clocks import S
 from bankd.simulator.world.plans.plan import (
     DISK_OPERATIONS,
     ClockJump,
@@ -29,8 +30,6 @@ from bankd.simulator.world.plans.plan import (
 )
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
-
-S: Final = 1_000_000_000
 
 KIND_PPM: Final = 250_000  # Each kind of fault occurs in this share of the runs.
 QUIET_RUN_PPM: Final = 50_000  # This share of the runs draws none of the kinds below.

@@ -22,6 +22,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import FILE_ROWS
+from bankd.simulator.world.clocks import MS, US, S
 from bankd.simulator.world.draw.absences import draw_absences
 from bankd.simulator.world.draw.calls import draw_operations
 from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
@@ -31,10 +32,6 @@ from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_up
 from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
-
-US: Final = 1_000
-MS: Final = 1_000_000
-S: Final = 1_000_000_000
 
 SAFETY_NS: Final = 60 * S
 

@@ -23,10 +23,9 @@ from bankd.simulator.world.gossip.faults import Faults
 from bankd.simulator.world.gossip.host import Context, Host, Watcher
 from bankd.simulator.world.gossip.judges import GossipJudge, GossipLimits, disagreements
 from bankd.simulator.world.gossip.network import GossipNetwork
-from bankd.simulator.world.gossip.plan import Fault, GossipPlan
+from bankd.simulator.world.gossip.plan import GossipPlan
 from bankd.simulator.world.judges import Violation
-from bankd.simulator.world.plans.text import fault_text
-from bankd.simulator.world.trace import WORLD, Trace
+from bankd.simulator.world.trace import Trace
 
 SHOWN_MAX: Final = 5  # disagreements, of up to 40,000
 
@@ -84,10 +83,8 @@ class GossipCluster:
         before = network.messages
         queue.run_until(queue.now_ns + limits.suspicion_ns_max)
         self._require_agreement("no longer agree")
-        sent, sent_max = (
-            network.messages - before,
-            sum(host.runs for host in self.hosts.values()) * limits.idle_messages_max,
-        )
+        sent = network.messages - before
+        sent_max = sum(host.runs for host in self.hosts.values()) * limits.idle_messages_max
         if sent > sent_max:
             raise Violation(
                 "B1", f"{sent} messages were sent while nothing happened, at most {sent_max:.0f} are allowed"
@@ -107,9 +104,6 @@ class GossipCluster:
 
 class GossipTrace(Trace, Watcher):
     """Shows faults, starts and ends of processes, and what members noticed."""
-
-    def fault_began(self, now_ns: int, fault: Fault) -> None:
-        self.note(now_ns, WORLD, fault_text(fault))
 
     def process_started(self, now_ns: int, host: Host) -> None:
         self.note(now_ns, host.name, f"{host.name} starts at {host.address}, directory_id {host.directory_id:x}")

@@ -12,6 +12,7 @@ from typing import Final
 import attrs
 
 from bankd.core.gossip.options import MeshOptions
+from bankd.simulator.world.clocks import MS, S
 from bankd.simulator.world.draw import faults as replica_faults
 from bankd.simulator.world.gossip.plan import (
     BrokenLinks,
@@ -33,9 +34,6 @@ from bankd.simulator.world.gossip.plan import (
 from bankd.simulator.world.plans.plan import Storm, Wipe
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
-
-MS: Final = 1_000_000
-S: Final = 1_000_000_000
 
 SIZES: Final = (2, 3, 3, 4, 5, 5, 5, 7, 7, 10, 10, 20)
 LARGE_SIZES: Final = (50, 50, 50, 100, 200)
@@ -184,7 +182,9 @@ def draw(seed: int, *, size: int | None = None) -> GossipPlan:
         options=MeshOptions(period_ns=period_ns, probe_timeout_ns=3 * period_ns // 10),
         network=draw_odds(stream, period_ns),
         drift_ppm_max=stream.pick(DRIFTS_PPM),
-        faults=draw_faults(seed, stays_down, nodes, seeds, period_ns, safety_ns),
+        faults=draw_faults(
+            seed, stays_down, Draw(stream, nodes, period_ns, safety_ns, LENGTHS, FAULTS_MAX, seeds=seeds)
+        ),
         stays_down=frozenset(stays_down),
     )
 
@@ -201,19 +201,12 @@ def draw_odds(stream: Stream, period_ns: int) -> Odds:
     )
 
 
-def draw_faults(
-    seed: int,
-    stays_down: Sequence[NodeId],
-    nodes: Sequence[NodeId],
-    seeds: Sequence[NodeId],
-    period_ns: int,
-    safety_ns: int,
-) -> tuple[Fault, ...]:
-    """All faults, in the order of their times."""
+def draw_faults(seed: int, stays_down: Sequence[NodeId], draw: Draw) -> tuple[Fault, ...]:
+    """All faults, in the order of their times. Each kind gets a copy of `draw` with a stream of its own."""
     leaving = Stream(seed, "mesh leaving")
-    faults: list[Fault] = [Crash(leaving.below(safety_ns), FOREVER_NS, node) for node in stays_down]
+    faults: list[Fault] = [Crash(leaving.below(draw.safety_ns), FOREVER_NS, node) for node in stays_down]
     for kind in KINDS:
         stream = Stream(seed, f"mesh {kind.__name__}")
         if stream.chance(KIND_PPM):
-            faults += kind(Draw(stream, nodes, period_ns, safety_ns, LENGTHS, FAULTS_MAX, seeds=seeds))
+            faults += kind(attrs.evolve(draw, stream=stream))
     return tuple(sorted(faults, key=lambda fault: fault.at_ns))

@@ -64,11 +64,11 @@ class Faults:
         match fault:
             case Split() | BrokenLinks():
                 is_lost = losses(fault)
-                network.cut(is_lost)
-                queue.after(self._length_ns(fault), network.mend, is_lost)
+                network.cuts.append(is_lost)
+                queue.after(self._length_ns(fault), network.cuts.remove, is_lost)
             case Storm():
-                network.begin_storm(fault)
-                queue.after(self._length_ns(fault), network.end_storm, fault)
+                network.storms.append(fault)
+                queue.after(self._length_ns(fault), network.storms.remove, fault)
             case Replay(for_ns=for_ns):
                 network.replay(queue.now_ns - for_ns)
             case Twin(node=node):

@@ -84,9 +84,8 @@ class View:
     """What a process believed when the judge looked last."""
 
     claims: dict[NodeId, Claim] = attrs.field(factory=dict)
-    gone_at: dict[Life, int] = attrs.field(
-        factory=dict
-    )  # incarnations; the judge remembers them when the process forgets
+    # The judge remembers these incarnations when the process forgets them.
+    gone_at: dict[Life, int] = attrs.field(factory=dict)
     looked_ns: int = 0
 
 
@@ -126,8 +125,6 @@ class GossipJudge(Watcher):
                 self._disturb(node, now_ns + for_ns)
             case Forgery(node=node, forged=Forged.SLANDER.value):
                 self._disturb(node, now_ns)
-            case _:
-                pass
 
     def _disturb(self, node: NodeId, until_ns: int) -> None:
         self._undisturbed_ns[node] = max(self._undisturbed_ns[node], until_ns)

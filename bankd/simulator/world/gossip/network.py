@@ -51,13 +51,13 @@ class GossipNetwork:
     def __init__(self, odds: Odds, seed: int, queue: EventQueue) -> None:
         self.messages = 0  # that were sent
         self.largest_bytes = 0  # of a message that is not a push/pull, if messages are encoded
+        self.cuts: list[IsLost] = []  # the splits and broken links that last now
+        self.storms: list[Storm] = []  # that last now; the latest one counts
         self._odds = odds
         self._seed = seed
         self._queue = queue
         self._endpoints: dict[str, Endpoint] = {}
         self._paths: dict[tuple[NodeId, str], Path] = {}
-        self._cuts: list[IsLost] = []
-        self._storms: list[Storm] = []
         self._sent: deque[tuple[int, NodeId, Envelope]] = deque(maxlen=REMEMBERED_MAX)
 
     def listen(self, address: str, endpoint: Endpoint) -> None:
@@ -76,14 +76,14 @@ class GossipNetwork:
                 self.largest_bytes = max(self.largest_bytes, len(body))
         self._sent.append((now_ns, sender, envelope))
         path = self._paths.get((sender, envelope.address)) or self._make_path(sender, envelope.address)
-        for arrival_ns in path.arrivals_ns(now_ns, self._storms[-1] if self._storms else None):
+        for arrival_ns in path.arrivals_ns(now_ns, self.storms[-1] if self.storms else None):
             self._queue.at(arrival_ns, self._arrive, sender, envelope)
 
     def _arrive(self, sender: NodeId, envelope: Envelope) -> None:
         endpoint = self._endpoints.get(envelope.address)
         if endpoint is None or (envelope.to is not None and envelope.to != endpoint.name):
             return
-        if not any(is_lost(sender, endpoint.name) for is_lost in self._cuts):
+        if not any(is_lost(sender, endpoint.name) for is_lost in self.cuts):
             endpoint.receive(envelope.message)
 
     def _make_path(self, sender: NodeId, address: str) -> Path:
@@ -94,18 +94,6 @@ class GossipNetwork:
         return path
 
     # Faults
-
-    def cut(self, is_lost: IsLost) -> None:
-        self._cuts.append(is_lost)
-
-    def mend(self, is_lost: IsLost) -> None:
-        self._cuts.remove(is_lost)
-
-    def begin_storm(self, storm: Storm) -> None:
-        self._storms.append(storm)
-
-    def end_storm(self, storm: Storm) -> None:
-        self._storms.remove(storm)
 
     def replay(self, since_ns: int) -> None:
         """Deliver all messages that were sent since then a second time, now."""

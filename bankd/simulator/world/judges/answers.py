@@ -17,11 +17,14 @@ What the clients received is judged by the history checkers at the end of the ru
 from collections.abc import Sequence
 from typing import Final
 
+import attrs
+
 from bankd.core.ledger.commands import AccountCreated, TransfersDone
-from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.raft.messages import Entry
 from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.errors import Code, Refusal
+from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.judges.consensus.commits import Commits
 from bankd.simulator.world.judges.consensus.elections import Elections
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
@@ -34,41 +37,29 @@ from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex
 from bankd.wire.entries import encode_batch_head
 
 HEAD_BYTES: Final = len(encode_batch_head(TimeNs(0)))
-NS_PER_MS: Final = 1_000_000
 
 Wrong = tuple[str, str] | None  # the invariant, and what is wrong
 
 
+@attrs.define(eq=False)
 class Answers:
-    def __init__(
-        self,
-        plan: Plan,
-        cluster: ClusterRecord,
-        calls: WaitingCalls,
-        elections: Elections,
-        bank: Bank,
-        commits: Commits,
-        states: States,
-    ) -> None:
-        self._cluster = cluster
-        self._calls = calls
-        self._elections = elections
-        self._bank = bank
-        self._commits = commits
-        self._states = states
-        self._entry_bytes_max = plan.limits.entry_bytes_max
-        self._drift_ppm = {node: abs(traits.drift_ppm) for node, traits in zip(plan.nodes, plan.traits, strict=False)}
-        self.known_index = LogIndex(0)  # the highest index that any client knows
+    _plan: Plan
+    _cluster: ClusterRecord
+    _calls: WaitingCalls
+    _elections: Elections
+    _bank: Bank
+    _commits: Commits
+    _states: States
+    known_index: LogIndex = LogIndex(0)  # the highest index that any client knows
 
     def client_answered(self, result: Result | None) -> None:
         if isinstance(result, TransfersDone | AccountCreated | ReadDone):
             self.known_index = max(self.known_index, result.index)
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
-        """A leader wrote these entries. Find the calls in those of its own term."""
+        """A leader proposed these entries. Find the calls in them."""
         for entry in entries:
-            if entry.term == node.leads and entry.type is EntryType.COMMANDS:
-                self._find_calls(node, entry)
+            self._find_calls(node, entry)
 
     def _find_calls(self, node: NodeRecord, entry: Entry) -> None:
         unlogged = self._calls.of[node.name].unlogged
@@ -84,8 +75,9 @@ class Answers:
         if at != len(body):
             text = f"proposes entry {entry.index} with {len(body) - at} bytes that no waiting call brought"
             raise node.violation("M3", text)
-        if place > 1 and at - HEAD_BYTES > self._entry_bytes_max:
-            text = f"puts {place} calls of {at - HEAD_BYTES} bytes into one entry, at most {self._entry_bytes_max}"
+        bytes_max = self._plan.limits.entry_bytes_max
+        if place > 1 and at - HEAD_BYTES > bytes_max:
+            text = f"puts {place} calls of {at - HEAD_BYTES} bytes into one entry, at most {bytes_max}"
             raise node.violation("B1", text)
 
     def replied(self, node: NodeRecord, replies: Sequence[Reply]) -> None:
@@ -164,13 +156,14 @@ class Answers:
         seen_ns = self._commits.seen_ns
         if result.age_ms == AGE_UNKNOWN_MS or result.index >= len(seen_ns):
             return None
-        age_ns = result.age_ms * NS_PER_MS
-        age_ns += age_ns * 2 * self._drift_ppm.get(node, 0) // 1_000_000  # the node measures it with its own clock
+        age_ns = result.age_ms * MS
+        drift_ppm = abs(self._plan.traits_of(node).drift_ppm)
+        age_ns += age_ns * 2 * drift_ppm // 1_000_000  # the node measures it with its own clock
         missed_ns = self._cluster.now_ns - seen_ns[result.index]
         if missed_ns <= age_ns:
             return None
         age = f"an age of {result.age_ms} ms as of {result.index}"
-        return "R1", f"claims {age}, committed over {missed_ns / NS_PER_MS:.3f} ms ago"
+        return "R1", f"claims {age}, committed over {missed_ns / MS:.3f} ms ago"
 
     def _check_change(self, node: NodeRecord, report: MembershipReport) -> Wrong:
         """Check that a change that is reported as done is committed, and has left the joint configuration."""

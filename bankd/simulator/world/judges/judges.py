@@ -195,9 +195,10 @@ class Judges:
                 self._snapshots.log_begun_after(node, base)
             self._disks.written(node, persist)
             if node.leads and persist.entries:
-                self._versions.proposed(node, persist.entries)
-                self._times.proposed(node, persist.entries)
-                self._answers.proposed(node, persist.entries)
+                proposed = node.proposals_in(persist.entries)
+                self._versions.proposed(node, proposed)
+                self._times.proposed(node, proposed)
+                self._answers.proposed(node, proposed)
         self._elections.check_votes(node, persists)
         return base
 

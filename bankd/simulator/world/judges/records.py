@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import HistoryFile
-from bankd.core.raft.messages import Configuration, Entry, HardState, SnapshotRef
+from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.raft.ready import Persist
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.simulator.world.judges.log_records import Chain, Log, is_quorum
@@ -102,6 +102,10 @@ class NodeRecord:
         self.snapshots = tuple(by_index[index] for index in sorted(by_index, reverse=True)[:SNAPSHOTS_KEPT])
         if len(self.snapshots) == SNAPSHOTS_KEPT:
             self.covered_index = max(self.covered_index, self.snapshots[-1].index)
+
+    def proposals_in(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Return the entries with commands that this node proposed in the term that it leads."""
+        return [entry for entry in entries if entry.term == self.leads and entry.type is EntryType.COMMANDS]
 
     def violation(self, invariant: str, text: str) -> Violation:
         return Violation(invariant, text, self.name)

@@ -13,18 +13,17 @@ Limits: nothing is judged while an old program may run, because it neither repor
 from collections.abc import Sequence
 from typing import Final
 
-from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.raft.messages import Entry
 from bankd.core.replica.clocks import ClockResponse
 from bankd.core.replica.events import Event, Received
-from bankd.simulator.world.clocks import Clock
+from bankd.simulator.world.clocks import Clock, S
 from bankd.simulator.world.judges.log_records import is_quorum
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
-from bankd.simulator.world.plans.plan import ClockJump, Downgrade, Fault, NodeTraits, Plan
+from bankd.simulator.world.plans.plan import ClockJump, Downgrade, Fault, Plan
 from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
 from bankd.wire.entries import decode_batch
 
-S: Final = 1_000_000_000
 AGREE_NS: Final = 2 * S  # as in docs/guarantees.md
 NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks, plus a round trip
 REMEMBERED_NS: Final = 10 * S  # how long a node may rely on a reading of another clock
@@ -34,13 +33,13 @@ HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the reque
 class Times:
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
-        traits = plan.traits or (NodeTraits(),) * len(plan.nodes)
-        self._clocks = {node: Clock(its) for node, its in zip(plan.nodes, traits, strict=True)}
+        self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}
+        drift_ppm = max(abs(plan.traits_of(node).drift_ppm) for node in plan.nodes)
         self._timeout_ns = plan.product.election_timeout_ns
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
         self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)
         # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
-        self._agree_ns = AGREE_NS - 4 * max(abs(its.drift_ppm) for its in traits) * self._window_ns // PPM
+        self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
         has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
         self._all_tell = not plan.is_upgraded or (plan.upgraded == set(plan.nodes) and not has_downgrade)
         self._jumped_ns: dict[NodeId, int] = {}
@@ -71,11 +70,10 @@ class Times:
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """A leader wrote these entries."""
         for entry in entries:
-            if entry.term == node.leads and entry.type is EntryType.COMMANDS:
-                time_ns = decode_batch(entry.body).time_ns
-                if self._all_tell and node.log.newest.index < entry.index:
-                    self._check(node, entry, time_ns)
-                self._latest_ns = max(self._latest_ns, time_ns)
+            time_ns = decode_batch(entry.body).time_ns
+            if self._all_tell and node.log.newest.index < entry.index:
+                self._check(node, entry, time_ns)
+            self._latest_ns = max(self._latest_ns, time_ns)
 
     def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
         agreeing = self._agreeing(node)

@@ -110,8 +110,6 @@ class Versions:
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """A leader wrote these entries."""
         for entry in entries:
-            if entry.term != node.leads or entry.type is not EntryType.COMMANDS:
-                continue
             written, version = entry.body[1], min(node.log.version_at(entry.index), node.version_max)
             if written != version:
                 text = f"writes entry {entry.index} under cluster version {written}, which is {version} there"

@@ -28,16 +28,15 @@ from bankd.core.replica.events import (
     WriteCall,
 )
 from bankd.errors import Code, Refusal
-from bankd.simulator.world.clocks import Clock
+from bankd.simulator.world.clocks import MS, Clock
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
-from bankd.simulator.world.plans.plan import NodeTraits, Plan
+from bankd.simulator.world.plans.plan import Plan
 from bankd.types import LogIndex, NodeId, Term
 
 LATE_TICKS_MAX: Final = 4  # a node checks deadlines every so many ticks
 TRANSFERS_MAX: Final = 1
 CHANGES_MAX: Final = 16
 UPGRADES_MAX: Final = 16
-NS_PER_MS: Final = 1_000_000
 
 QUEUES: Final[dict[type[Call], str]] = {
     WriteCall: "writes",
@@ -96,8 +95,7 @@ class WaitingCalls:
             "changes": CHANGES_MAX,
             "upgrades": UPGRADES_MAX,
         }
-        traits = plan.traits or (NodeTraits(),) * len(plan.nodes)
-        self._clocks = {node: Clock(its) for node, its in zip(plan.nodes, traits, strict=True)}
+        self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}
         self._cluster = cluster
         self.of = {node: ProcessCalls() for node in plan.nodes}
 
@@ -145,4 +143,4 @@ class WaitingCalls:
                 waiting.late_tick = calls.ticks
             elif calls.ticks - waiting.late_tick >= LATE_TICKS_MAX:
                 kind = type(waiting.call).__name__
-                raise node.violation("B1", f"lets {kind} wait, {late_ns // NS_PER_MS} ms after its deadline")
+                raise node.violation("B1", f"lets {kind} wait, {late_ns // MS} ms after its deadline")

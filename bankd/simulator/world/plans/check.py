@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.records import Open
+from bankd.simulator.world.clocks import DAY_NS
 from bankd.simulator.world.plans.plan import DISK_OPERATIONS, FailingDisk, LinkFault, Move, OlderCopy, Plan
 from bankd.simulator.world.plans.text import PlanInvalid, word_of
 from bankd.simulator.world.random import PPM
@@ -18,7 +19,6 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN
 NODES_MAX: Final = 9
 CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
-DAY_NS: Final = 86_400 * 10**9
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
@@ -95,8 +95,6 @@ def _faults(plan: Plan) -> Iterator[str]:
                 yield f"{name}: there is no operation {operation!r} (one of {', '.join(DISK_OPERATIONS)})"
             case OlderCopy(taken_ns=taken_ns) if taken_ns > fault.at_ns:
                 yield f"{name}: the copy is taken before it is put back"
-            case _:
-                pass
 
 
 def _operations(plan: Plan) -> Iterator[str]:
@@ -113,5 +111,3 @@ def _operations(plan: Plan) -> Iterator[str]:
                 yield f"{name}: an amount that is no 64-bit number"
             case Open(balance=balance) if not BALANCE_MIN <= balance <= BALANCE_MAX:
                 yield f"{name}: a balance that is no 64-bit number"
-            case _:
-                pass

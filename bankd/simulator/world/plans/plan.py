@@ -308,6 +308,9 @@ class Plan:
     joining: frozenset[NodeId] = frozenset()
     upgraded: frozenset[NodeId] = frozenset()
 
+    def traits_of(self, node: NodeId) -> NodeTraits:
+        return self.traits[self.nodes.index(node)] if self.traits else NodeTraits()
+
     @property
     def founders(self) -> tuple[NodeId, ...]:
         """The first members."""

@@ -24,7 +24,6 @@ from bankd.core.raft.messages import (
     AppendRequest,
     AppendResponse,
     Entry,
-    EntryType,
     HeartbeatResponse,
     ReadIndexRequest,
     ReadIndexResponse,
@@ -139,12 +138,7 @@ class FlowControl:
 
         The no-op that opens a term is exempt: a leader needs it, however much earlier leaders left uncommitted.
         """
-        proposed = [
-            entry
-            for persist in persists
-            for entry in persist.entries
-            if entry.term == node.leads and entry.type is EntryType.COMMANDS
-        ]
+        proposed = node.proposals_in([entry for persist in persists for entry in persist.entries])
         if not proposed or proposed[-1].index == node.commit_index + 1:
             return None
         waiting_bytes = _bytes_of(node.log.between(node.commit_index, proposed[-1].index))
