@@ -35,13 +35,14 @@ from bankd.node.io.environment import Environment
 from bankd.node.serve import run as run_node
 from bankd.node.serve import serve
 from bankd.offline.verify import verify
-from bankd.snapshot.start import FIRST_INDEX, as_joining
+from bankd.snapshot.start import as_joining
 from bankd.status import MembershipReport, MemberStatus, NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
 from bankd.storage.files.file_names import NOTHING, SNAPSHOTS
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import shared_lock
 from bankd.storage.install_data_dir import read_identity
+from bankd.storage.log.recovery import FIRST_INDEX
 
 LEADER_ELECTION_TIMEOUTS: Final = 10  # by then a quorum that is well has elected one (V1)
 STATUS_S: Final = 3.0

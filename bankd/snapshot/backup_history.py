@@ -13,13 +13,13 @@ import attrs
 from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import AccountRows, TransferRows
-from bankd.errors import DiskFailed, FileUnusable
-from bankd.storage.files.damage import SnapshotDamaged, damaged
+from bankd.errors import FileUnusable
+from bankd.storage.files.damage import SnapshotDamaged, damaged, pread_or_damaged
 from bankd.storage.files.disk import DiskFile
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.history.format import file_name
 from bankd.storage.history.reader import HistoryReader
-from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.reader import FilePart, SnapshotReader
 from bankd.types import TransferStatus
 
 OpenFile = Callable[[Path], DiskFile]  # for reading; raises FileUnusable
@@ -62,13 +62,10 @@ class BackupFile:
     """An open file that is only read. If the disk cannot read it, it is damaged: nothing will put it right."""
 
     _path: Path
-    _file: DiskFile
+    _file: DiskFile | FilePart
 
     def pread(self, size: int, offset: int) -> bytes:
-        try:
-            return self._file.pread(size, offset)
-        except DiskFailed as error:
-            raise damaged(self._path, offset, f"to be readable ({error})") from error
+        return pread_or_damaged(self._file, self._path, size, offset)
 
     def size(self) -> int:
         return self._file.size()
@@ -80,7 +77,7 @@ class BackupHistory:
 
     _snapshot: SnapshotReader
     _readers: dict[HistoryFile, HistoryReader] = attrs.field(factory=dict)
-    _opened: list[DiskFile] = attrs.field(factory=list)
+    _opened: list[DiskFile | FilePart] = attrs.field(factory=list)
 
     def reader(self, file: HistoryFile) -> HistoryReader:
         """Open a file, or return the reader of one that is open. Raises SnapshotDamaged."""

@@ -21,7 +21,7 @@ Since cluster version 5, taking a snapshot begins with writing the oldest rows t
 history_jobs.py looks after these.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import partial
 from typing import Final
@@ -304,9 +304,7 @@ class SnapshotManager:
             return reader
         reader = yield from blocking(lambda: self._store.open_snapshot(snapshot))
         try:
-            chunks = reader.chunks()
-            while (yield from blocking(lambda: next(chunks, None))) is not None:
-                pass
+            yield from _verify(reader.chunks())
         except SnapshotDamaged:
             yield from blocking(reader.close)
             raise
@@ -395,11 +393,15 @@ class SnapshotManager:
 
     def _restart_with(self, incoming: IncomingSnapshot) -> Work[None]:
         """Make the snapshot durable, and have the node start from it. A crash right after that does the same."""
-        chunks = incoming.chunks()
-        while (yield from blocking(lambda: next(chunks, None))) is not None:
-            pass  # it is verified
+        yield from _verify(incoming.chunks())
         yield from blocking(lambda: self._seal(incoming))
         raise MustRestart(f"there is too little memory for snapshot {incoming.snapshot.index} beside the present state")
+
+
+def _verify(chunks: Iterator[bytes]) -> Work[None]:
+    """Read all chunks, which verifies them."""
+    while (yield from blocking(lambda: next(chunks, None))) is not None:
+        pass
 
 
 def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:

@@ -47,7 +47,7 @@ from bankd.storage.files.file_names import REFILL, SNAPSHOTS
 from bankd.storage.files.identity import restored_cluster_id
 from bankd.storage.log.damaged_log import RefillMarker, finish_setting_aside, is_set_aside, read_marker, set_log_aside
 from bankd.storage.log.records import Base
-from bankd.storage.log.recovery import Recovered
+from bankd.storage.log.recovery import FIRST_INDEX, Recovered
 from bankd.storage.log.state_file import NewStart
 from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
@@ -62,7 +62,6 @@ LOG_SHARE: Final = 0.5
 MIN_FREE_SHARE: Final = 10  # of the volume, one in so many, where storage.min_free is "auto"
 MIN_FREE_BYTES_MAX: Final = 2**30
 FIRST_TERM: Final = Term(1)
-FIRST_INDEX: Final = LogIndex(1)
 
 
 @attrs.frozen

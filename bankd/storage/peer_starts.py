@@ -37,19 +37,14 @@ class PeerStarts:
         self.damage: str | None = None
         self._disk = disk
         self._path = directory / PEERS
-        self._seen: dict[NodeId, Start] = {}
+        self.seen: Mapping[NodeId, Start] = {}  # the last recorded start of every peer that this node has met
         try:
             data = read_if_there(disk, self._path, PEERS_BYTES_MAX)
-            self._seen = {} if data is None else decode_peers(data)
+            self.seen = {} if data is None else decode_peers(data)
         except ValueError as error:
             self.damage = f"{self._path}: expected {error}"
         except DiskFailed as error:
             self.damage = f"{self._path}: expected to be readable ({error})"
-
-    @property
-    def seen(self) -> Mapping[NodeId, Start]:
-        """The last recorded start of every peer that this node has ever met."""
-        return self._seen
 
     def note(self, news: Mapping[NodeId, Start]) -> None:
         """Durably record the starts of these peers, replacing their earlier records.
@@ -57,11 +52,11 @@ class PeerStarts:
         Raises:
           DiskFailed, DiskFull: `seen` is unchanged.
         """
-        seen = {**self._seen, **news}
-        if seen == self._seen:
+        seen = {**self.seen, **news}
+        if seen == self.seen:
             return
         replace_file(self._disk, self._path, encode_peers(seen))
-        self._seen = seen
+        self.seen = seen
 
 
 def encode_peers(seen: Mapping[NodeId, Start]) -> bytes:

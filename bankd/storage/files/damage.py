@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from bankd.errors import NodeError
+from bankd.errors import DiskFailed, NodeError
+from bankd.storage.files.disk import Readable
 
 
 class SnapshotDamaged(NodeError):
@@ -27,3 +28,11 @@ class SnapshotDamaged(NodeError):
 def damaged(path: Path, offset: int, expected: str) -> SnapshotDamaged:
     """Make an error that names the file, the offset, and what was expected there."""
     return SnapshotDamaged(f"{path} at byte {offset}: expected {expected}", expected, offset, path)
+
+
+def pread_or_damaged(file: Readable, path: Path, size: int, offset: int) -> bytes:
+    """Read from a snapshot or a history file. A bad sector counts as damage, and raises SnapshotDamaged."""
+    try:
+        return file.pread(size, offset)
+    except DiskFailed as error:
+        raise damaged(path, offset, f"to be readable ({error})") from error

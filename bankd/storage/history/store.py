@@ -23,7 +23,7 @@ import attrs
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DiskFailed
-from bankd.storage.files.damage import damaged
+from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, DiskFile, Readable
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, TEMPORARY_SUFFIX
 from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
@@ -207,10 +207,10 @@ class HistoryCopy:
     Every method may raise DiskFailed or DiskFull; after that, call only `abandon`.
     """
 
-    def __init__(self, store: HistoryStore, file: HistoryFile) -> None:
+    def __init__(self, store: HistoryStore, file: HistoryFile, draft_name: str = "copying") -> None:
         self._store = store
         self._file = file
-        self._draft = store.create("copying")
+        self._draft = store.create(draft_name)
         self._hash = content_hash()
 
     @property
@@ -241,12 +241,9 @@ class StoredFile:
     _path: Path
 
     def pread(self, size: int, offset: int) -> bytes:
+        # A failure to open does not count as damage, because the file may be intact.
         with closing(self._disk.open(self._path)) as file:
-            try:
-                return file.pread(size, offset)
-            except DiskFailed as error:
-                # A bad sector counts as damage, as in snapshots. A failure to open does not: the file may be intact.
-                raise damaged(self._path, offset, f"to be readable ({error})") from error
+            return pread_or_damaged(file, self._path, size, offset)
 
     def size(self) -> int:
         with closing(self._disk.open(self._path)) as file:

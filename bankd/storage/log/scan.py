@@ -90,11 +90,15 @@ def first_place(data: bytes, header: SegmentHeader) -> Place:
 
 def first_place_without_header(data: bytes) -> Place | None:
     """Find where to scan a segment whose header is unreadable: at the first batch header that names its own sector."""
-    for sector in range(1, len(data) // SECTOR_BYTES):
+    return next(_places_from(data, 1), None)
+
+
+def _places_from(data: bytes, first_sector: int) -> Iterator[Place]:
+    """Yield the place of each sound batch header that names its own sector, from this sector on."""
+    for sector in range(first_sector, len(data) // SECTOR_BYTES):
         header = read_header(data, sector * SECTOR_BYTES)
         if header is not None and header.place.sector == sector:
-            return header.place
-    return None
+            yield header.place
 
 
 def scan(data: bytes, place: Place) -> Iterator[Found]:
@@ -131,29 +135,17 @@ def _is_unwritten(data: bytes, offset: int) -> bool:
 
 def _explain_damage(data: bytes, place: Place, damage: BatchDamaged) -> TornWrite | Corruption:
     if (later := later_batch(data, place)) is not None:
-        return Corruption(place, str(damage), damage.records, _place_at(data, later))
+        return Corruption(place, str(damage), damage.records, later)
     reason = unfinished(data, place)
     if reason is None:
         return Corruption(place, str(damage), damage.records, None)
     return TornWrite(place, reason, damage.records)
 
 
-def _place_at(data: bytes, offset: int) -> Place:
-    header = read_header(data, offset)
-    assert header is not None, f"byte {offset} was taken for a batch header"
-    return header.place
-
-
-def later_batch(data: bytes, place: Place) -> int | None:
-    """Return the offset of a sound batch that follows the one at `place` and was written after it, or None."""
-    for sector in range(place.sector + 1, len(data) // SECTOR_BYTES):
-        header = read_header(data, sector * SECTOR_BYTES)
-        if header is None:
-            continue
-        found = header.place
-        if found.sector == sector and found.nonce == place.nonce and found.number > place.number:
-            return sector * SECTOR_BYTES
-    return None
+def later_batch(data: bytes, place: Place) -> Place | None:
+    """Return the place of a sound batch that follows the one at `place` and was written after it, or None."""
+    following = _places_from(data, place.sector + 1)
+    return next((found for found in following if found.nonce == place.nonce and found.number > place.number), None)
 
 
 def unfinished(data: bytes, place: Place) -> str | None:

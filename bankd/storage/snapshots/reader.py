@@ -21,8 +21,7 @@ import zstandard
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
-from bankd.errors import DiskFailed
-from bankd.storage.files.damage import damaged
+from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, DiskFile
 from bankd.storage.snapshots.format import (
     CHUNK_BYTES_MAX,
@@ -57,18 +56,6 @@ class FilePart:
     def size(self) -> int:
         return max(0, min(self._size_bytes, self._file.size() - self._begin))
 
-    def read_ahead(self, size: int, offset: int) -> None:
-        """Do nothing: a part is read sequentially."""
-
-    def pwrite(self, data: bytes | bytearray, offset: int) -> None:
-        raise AssertionError("a part of a file is only read")
-
-    def sync(self) -> None:
-        raise AssertionError("a part of a file is only read")
-
-    def truncate(self, size: int) -> None:
-        raise AssertionError("a part of a file is only read")
-
     def close(self) -> None:
         """Do nothing: the underlying file stays open."""
 
@@ -86,9 +73,9 @@ class SnapshotReader:
         size = file.size()
         self.header, self._encoded_header = decode_header(self.pread(HEADER_BYTES_MAX, 0), path, cluster_id)
         self.is_stream = bool(self.header.files) and self._holds_history(size)
-        self._size = size - self.header.history_bytes if self.is_stream else size
-        self._end = self._size - FOOTER_BYTES  # of the chunks
-        self._footer = decode_footer(self.pread(FOOTER_BYTES, max(self._end, 0)), path, self._size)
+        self.own_bytes = size - self.header.history_bytes if self.is_stream else size  # without its history files
+        self._end = self.own_bytes - FOOTER_BYTES  # of the chunks
+        self._footer = decode_footer(self.pread(FOOTER_BYTES, max(self._end, 0)), path, self.own_bytes)
 
     def _holds_history(self, size: int) -> bool:
         """Whether the history files follow in this file. If not, it ends with the snapshot's footer."""
@@ -113,13 +100,8 @@ class SnapshotReader:
     @property
     def ref(self) -> SnapshotRef:
         """The reference by which nodes identify this snapshot."""
-        size_bytes = self._size + self.header.history_bytes
+        size_bytes = self.own_bytes + self.header.history_bytes
         return SnapshotRef(self.header.index, self.header.term, size_bytes, self._footer.content_id)
-
-    @property
-    def own_bytes(self) -> int:
-        """The size without history files."""
-        return self._size
 
     @property
     def content_bytes(self) -> int:
@@ -153,10 +135,7 @@ class SnapshotReader:
 
         Raises SnapshotDamaged: the disk cannot read them.
         """
-        try:
-            return self._file.pread(size, offset)
-        except DiskFailed as error:
-            raise damaged(self.path, offset, f"to be readable ({error})") from error
+        return pread_or_damaged(self._file, self.path, size, offset)
 
     def history_at(self, offset: int) -> int | None:
         """Return the position, in the header's list, of the history file that holds this byte of the stream.
@@ -169,9 +148,9 @@ class SnapshotReader:
     @property
     def _history_begins(self) -> list[int]:
         """Where each history file begins in the stream, and where the last one ends."""
-        return list(accumulate((file.size_bytes for file in self.header.files), initial=self._size))
+        return list(accumulate((file.size_bytes for file in self.header.files), initial=self.own_bytes))
 
-    def open_history(self, file: HistoryFile) -> DiskFile:
+    def open_history(self, file: HistoryFile) -> DiskFile | FilePart:
         """Open a history file that the header lists. Raises SnapshotDamaged if it is missing."""
         if self.is_stream:
             begin = self._history_begins[self.header.files.index(file)]
@@ -180,7 +159,7 @@ class SnapshotReader:
                 raise damaged(self.path, begin, f"{file.size_bytes} bytes of history")
             return part
         if self._open_history is None:
-            raise damaged(self.path, self._size, f"{len(self.header.files)} history files after it")
+            raise damaged(self.path, self.own_bytes, f"{len(self.header.files)} history files after it")
         return self._open_history(file)
 
     def close(self) -> None:

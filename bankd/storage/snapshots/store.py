@@ -35,7 +35,7 @@ from bankd.storage.history.store import HistoryStore
 from bankd.storage.install_data_dir import refuse_older_programs
 from bankd.storage.snapshots.format import SnapshotHeader, check_version, file_name, place_in_log
 from bankd.storage.snapshots.reader import SnapshotReader
-from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
+from bankd.storage.snapshots.writer import IncomingHistory, IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Term
 
 SNAPSHOTS_KEPT: Final = 2
@@ -177,7 +177,7 @@ class SnapshotStore:
         new_bytes = max(0, snapshot.size_bytes - self.history.size_bytes)
         require_room(self._disk, self._directory / _RECEIVING, new_bytes, self._reserve_bytes)
         draft = self._create_pending(_RECEIVING)
-        self._receiving = IncomingSnapshot(draft, snapshot, self._open, self._publish, self.history)
+        self._receiving = IncomingSnapshot(draft, snapshot, self._open, self._publish, IncomingHistory(self.history))
         return self._receiving
 
     def open_snapshot(self, snapshot: SnapshotRef) -> SnapshotReader:

@@ -18,14 +18,14 @@ ended. `SnapshotStore.receive` first checks that the disk has room for the whole
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import attrs
 import zstandard
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.pending_file import PendingFile
-from bankd.storage.history.format import content_hash
-from bankd.storage.history.store import HistoryStore
+from bankd.storage.history.store import HistoryCopy, HistoryStore
 from bankd.storage.snapshots.format import (
     HEADER_BYTES_MAX,
     ZSTD_LEVEL,
@@ -78,6 +78,7 @@ class SnapshotWriter:
         self._pending.abandon()
 
 
+@attrs.define(eq=False)
 class IncomingSnapshot:
     """One snapshot being received; see `SnapshotStore.receive`. Only one thread may use it at a time.
 
@@ -88,23 +89,15 @@ class IncomingSnapshot:
     - DataDirForeign, from `chunks`. The node continues, but the same bytes would be refused again.
     """
 
-    def __init__(
-        self,
-        draft: PendingFile,
-        snapshot: SnapshotRef,
-        open_reader: Callable[[Path], SnapshotReader],
-        publish: Publish,
-        history: HistoryStore,
-    ) -> None:
-        self.snapshot = snapshot
-        self._pending = draft
-        self._open_reader = open_reader
-        self._publish = publish
-        self._history = IncomingHistory(history)
-        self._first_bytes = b""
-        self._own_bytes: int | None = None  # the size of the snapshot's own file, once its header has arrived
-        self._verified = False
-        self._header: SnapshotHeader | None = None
+    _pending: PendingFile
+    snapshot: SnapshotRef
+    _open_reader: Callable[[Path], SnapshotReader]
+    _publish: Publish
+    _history: "IncomingHistory"
+    _first_bytes: bytes = b""
+    _own_bytes: int | None = None  # the size of the snapshot's own file, once its header has arrived
+    _verified: bool = False
+    _header: SnapshotHeader | None = None
 
     @property
     def is_open(self) -> bool:
@@ -197,8 +190,7 @@ class IncomingHistory:
         self._store = store
         self._number = 0  # the position of the current file in `files`
         self._complete_bytes = 0
-        self._draft: PendingFile | None = None
-        self._hash = content_hash()
+        self._draft: HistoryCopy | None = None
 
     @property
     def received_bytes(self) -> int:
@@ -215,18 +207,13 @@ class IncomingHistory:
         """
         file = self.files[self._number]
         if self._draft is None:
-            self._draft, self._hash = self._store.create("receiving"), content_hash()
-        data = data[: file.size_bytes - self._draft.size]
-        self._draft.append(data)
-        self._hash.update(data)
-        if self._draft.size < file.size_bytes:
-            return
-        if self._hash.digest() != file.content_id:
-            raise damaged(self._draft.path, 0, f"content {file.content_id.hex()}, not {self._hash.hexdigest()}")
-        self._store.add(self._draft, file)
-        self._draft = None
-        self._end_file()
-        self._skip()
+            self._draft = HistoryCopy(self._store, file, "receiving")
+        self._draft.append(data[: file.size_bytes - self._draft.size])
+        if self._draft.size == file.size_bytes:
+            self._draft.finish()
+            self._draft = None
+            self._end_file()
+            self._skip()
 
     def _skip(self) -> None:
         while self._number < len(self.files) and self._store.has(self.files[self._number]):

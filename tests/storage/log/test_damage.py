@@ -213,4 +213,4 @@ def test_segment_of_another_history_of_this_node_is_refused(log):
 def test_only_a_later_batch_in_its_own_place_proves_that_an_earlier_one_was_durable(place, proof):
     batch, _ = encode_batch(place, append(entry(1)))
     data = bytes(3 * SECTOR_BYTES) + bytes(batch)
-    assert later_batch(data, Place(nonce=5, sector=1, number=7, running_crc=0)) == (3 * SECTOR_BYTES if proof else None)
+    assert later_batch(data, Place(nonce=5, sector=1, number=7, running_crc=0)) == (place if proof else None)
