@@ -1,4 +1,7 @@
-"""The `bankctl` script and `python -m bankctl`. Ctrl-C during the imports, which take most of a short command's time, prints nothing."""
+"""The `bankctl` script and `python -m bankctl`.
+
+Ctrl-C during the imports, which take most of a short command's time, prints nothing.
+"""
 
 import sys
 from typing import Final

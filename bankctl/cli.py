@@ -1,7 +1,7 @@
 """The `bankctl` program: run one command, print its error if there is one, return the exit code.
 
-`run` gets streams and environment from its caller, so that tests need no process. Errors are printed only here, in one line. A bug
-prints its stack, and the exit code is 10.
+`run` gets streams and environment from its caller, so that tests need no process. Errors are printed only here, in one
+line. A bug prints its stack, and the exit code is 10.
 """
 
 import errno

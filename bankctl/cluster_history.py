@@ -1,4 +1,7 @@
-"""What `cluster top` remembers of a cluster that it asks again and again: rates, durations, and what has changed. Pure."""
+"""What `cluster top` remembers of a cluster that it asks again and again: rates, durations, and what has changed.
+
+Pure.
+"""
 
 from collections import deque
 from collections.abc import Iterator

@@ -1,6 +1,7 @@
 """The lines that `cluster top` shows: the cluster, its nodes, what is wrong, and what has changed. Pure.
 
-The most important lines come first, and the least important columns of the table last, so a small window loses what matters least.
+The most important lines come first, and the least important columns of the table last, so a small window loses what
+matters least.
 """
 
 import textwrap
@@ -99,7 +100,10 @@ def charts(history: History, room: int, bars: str) -> Iterator[Line]:
 
 
 def chart(name: str, newest: str, values: Iterable[float | None], room: int, bars: str) -> Line:
-    """The newest value in words, then a bar for each one that fits. The greatest has the highest bar, and an unknown one none."""
+    """The newest value in words, then a bar for each one that fits.
+
+    The greatest has the highest bar, and an unknown one none.
+    """
     label = f"{name:<11}{newest:>10}{GAP}"
     shown = [*values][-max(room - len(label), 1) :]
     greatest = max(filter(None, shown), default=1.0)

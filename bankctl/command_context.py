@@ -81,7 +81,9 @@ class CommandContext:
 
     @cached_property
     def target(self) -> Target:
-        """The cluster that this command is for, and who the user is there: by flags and variables, then by the context in use.
+        """The cluster of this command, and who the user is there.
+
+        Flags and variables come first, then the context in use.
 
         Raises CommandFailed (usage): there is no such context, or a file of a token or of contexts cannot be used.
         """
@@ -131,7 +133,9 @@ class CommandContext:
         return self.options.timeout is None or time.monotonic() - self._started_at + seconds < self.options.timeout
 
     def last_index(self, limit_s: float = LOOK_UP_S, read: ReadMode = LINEARIZABLE) -> int:
-        """Return the log index of a read. That of a linearizable one covers every write that was acknowledged before the call.
+        """Return the log index of a read.
+
+        That of a linearizable one covers every write that was acknowledged before the call.
 
         Raises BankError: no quorum answers.
         """
@@ -214,7 +218,10 @@ def parse_token(text: str, place: str) -> str:
 
 
 class Explainer:
-    """After EXPLAIN_AFTER_S it asks the nodes at the endpoints why there is no answer, in a thread and over connections of its own."""
+    """Asks the nodes at the endpoints why there is no answer, after EXPLAIN_AFTER_S.
+
+    It does so in a thread, and over connections of its own.
+    """
 
     def __init__(
         self, bank: "SyncBankClient", endpoints: Sequence[str], limit_s: float | None, printer: Printer

@@ -1,6 +1,7 @@
 """The table of all commands of bankctl, with their arguments, flags and help texts.
 
-To add a command, add it here and write its function. The parser, --help, completion and docs/bankctl.md are made from this table.
+To add a command, add it here and write its function. The parser, --help, completion and docs/bankctl.md are made from
+this table.
 """
 
 from typing import Final

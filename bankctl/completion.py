@@ -1,4 +1,6 @@
-"""Completion for bash, zsh and fish: the shells ask bankctl itself, so that they always offer its present commands and flags.
+"""Completion for bash, zsh and fish.
+
+The shells ask bankctl itself, so they always offer its current commands and flags.
 
 Each script hands the words before the cursor and the word under it to `bankctl __complete`, which prints
 one candidate a line, or the one line :files where a file's name is wanted. Like this the knowledge is in

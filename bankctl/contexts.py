@@ -1,7 +1,7 @@
 """Saved contexts: which cluster `bankctl` talks to, and as whom.
 
-They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600, and is refused if all users can
-read it. Certificates and keys stay where they are: it has their paths.
+They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600,
+and is refused if all users can read it. Certificates and keys stay where they are: it has their paths.
 """
 
 import os
@@ -41,8 +41,8 @@ class Target:
     def completed(self, given: Set[str], saved: "Target") -> "Target":
         """Return this target, with the saved one's values for all fields but the `given` ones.
 
-        Who you are is one thing, and is told only to nodes that the saved CA vouches for. So if a CA or a part of an identity is given, the saved
-        identity is left out.
+        Who you are is one thing, and is told only to nodes that the saved CA vouches for. So if a CA or a part of an
+        identity is given, the saved identity is left out.
         """
         from_saved = {"endpoints", "cluster", "ca"} - given
         if not given & (IDENTITY | {"ca"}):
@@ -56,7 +56,10 @@ class Contexts:
     targets: Mapping[str, Target] = attrs.field(factory=dict)  # by name
 
     def find(self, name: str) -> Target | None:
-        """Return the target of a context; None: it is DEFAULT. Raises CommandFailed (usage): there is none of this name."""
+        """Return the target of a context; None: it is DEFAULT.
+
+        Raises CommandFailed (usage): there is none of this name.
+        """
         if name == DEFAULT:
             return None
         if name not in self.targets:

@@ -1,7 +1,7 @@
 """The errors of bankctl: message, hint and exit code.
 
-A command raises `CommandFailed` with a `Failure`, and `cli` prints it. `failure_of` makes a Failure from an error of the client. The message
-says what happened, the hint what to do next.
+A command raises `CommandFailed` with a `Failure`, and `cli` prints it. `failure_of` makes a Failure from an error of
+the client. The message says what happened, the hint what to do next.
 
 A command that writes keeps a `Reached` in its context. Whatever cuts it short, the error then says how far it came.
 """
@@ -109,14 +109,14 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
     "DISK_FULL": "nothing was changed; make room there, or let another lead: bankctl cluster transfer-leader",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
-    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",
+    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",  # noqa: E501
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",
     "MEMBER_NOT_CONNECTED": "nothing was changed; start it, or remove it: bankctl cluster remove-node",
-    "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",
+    "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",  # noqa: E501
     "NO_LEADER": "nothing was changed; bankctl cluster status shows which nodes are missing",
     "NO_VOTER_LEFT": "add another node first",
     "ONLY_LEARNS": 'set node.role = "voter" there, and start it again',
-    "OPPOSITE_WANTED": "another operator requested the opposite: agree on one change; bankctl cluster status shows the members",
+    "OPPOSITE_WANTED": "another operator requested the opposite: agree on one change; bankctl cluster status shows the members",  # noqa: E501
     "OUT_OF_MEMORY": "nothing was changed; bankctl cluster health shows what each node has left",
     "PERMISSION_DENIED": "nothing was changed; bankd token list shows what each caller may do",
     "POSITION_UNKNOWN": "check --endpoints, and begin behind a position of this bank",

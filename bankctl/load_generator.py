@@ -1,11 +1,11 @@
 """Send random transfers from many concurrent callers, measure them, and check afterwards that the bank is right.
 
-This is the part of bankctl that runs on trio. Each caller sends its next transfer when it has the answer to the last one
-(a closed loop).
+This is the part of bankctl that runs on trio. Each caller sends its next transfer when it has the answer to the last
+one (a closed loop).
 
-Every acknowledged transfer changes the expected balances. `verify` first sends each transfer with an unknown outcome again under
-its id, so that it is recorded either way. Then it compares all balances, and looks up a sample of the acknowledged
-transfers (CHECKED_MAX): each must be recorded, and sending it again must give the first answer.
+Every acknowledged transfer changes the expected balances. `verify` first sends each transfer with an unknown outcome
+again under its id, so that it is recorded either way. Then it compares all balances, and looks up a sample of the
+acknowledged transfers (CHECKED_MAX): each must be recorded, and sending it again must give the first answer.
 """
 
 import signal
@@ -36,7 +36,10 @@ SETTLE_S: Final = 30.0  # to settle one unknown outcome: some failovers long
 
 
 class Latencies:
-    """Latencies in microseconds, by the million in a few kilobytes: a value keeps its 8 highest bits, so percentiles are at most 0.8 % too low."""
+    """Holds millions of latencies, in microseconds, in a few kilobytes.
+
+    A value keeps its 8 highest bits, so percentiles are at most 0.8 % too low.
+    """
 
     def __init__(self) -> None:
         self.max_us = 0

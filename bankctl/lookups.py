@@ -1,6 +1,7 @@
 """Ask the ledger which accounts exist, which ids are on record, and since when.
 
-A question that fails raises BankError, or CommandFailed when the time is up. Reads are linearizable unless an index is named.
+A question that fails raises BankError, or CommandFailed when the time is up. Reads are linearizable unless an index
+is named.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -19,7 +20,10 @@ SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
 
 
 class Lookups:
-    """`limit_s` is for one question, when --timeout does not say. `at_least` is for questions that name no index of their own."""
+    """`limit_s` is for one question, when --timeout does not say.
+
+    `at_least` is for questions that name no index of their own.
+    """
 
     def __init__(self, context: CommandContext, *, limit_s: float = LOOK_UP_S, at_least: int | None = None) -> None:
         self._context = context
@@ -27,7 +31,10 @@ class Lookups:
         self._at_least = at_least
 
     def accounts(self, names: Collection[str], *, at_least: int | None = None) -> Mapping[str, int]:
-        """Those of the names that are accounts, each with the log index that opened it. `at_least`: as of this index or later."""
+        """Those of the names that are accounts, each with the log index that opened it.
+
+        `at_least`: as of this index or later.
+        """
         found = self._ask_each("get_account", names, at_least=at_least)
         return {name: account.created_index for name, account in found.items()}
 

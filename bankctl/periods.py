@@ -1,4 +1,6 @@
-"""Times, months and time zones as people type them. Without an offset a time is in UTC, or in the zone that is given with it.
+"""Times, months and time zones as people type them.
+
+Without an offset a time is in UTC, or in the zone that is given with it.
 
 Only the forms of ISO 8601 are read. `datetime.fromisoformat` alone would guess: it takes any character between day and
 time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bankctl itself prints.

@@ -1,7 +1,7 @@
 """What `cluster health` and `cluster status` say about encryption and tokens. Pure.
 
-An operator looks here before each step that makes a cluster safer: `tls.mode` from "accept" to "dial" to "require", and then
-`auth.required`. A cluster without TLS on loopback gets no line.
+An operator looks here before each step that makes a cluster safer: `tls.mode` from "accept" to "dial" to "require", and
+then `auth.required`. A cluster without TLS on loopback gets no line.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,7 +22,7 @@ _WHY_OPEN: Final = {
 def security_checks(view: ClusterView) -> Iterator[Check]:
     known = [(status.node_id, status.security) for status in view.reached if status.security is not None]
     if remote := [name for name, security in known if security.remote_plaintext]:
-        text = f"{_with_verb(remote, 'take')} plain text from other machines (listen.allow_remote_plaintext): it can be read and changed on its way"
+        text = f"{_with_verb(remote, 'take')} plain text from other machines (listen.allow_remote_plaintext): it can be read and changed on its way"  # noqa: E501
         yield Check("plain", True, text, warns=True)
     if any(security.tls_mode != "off" for _, security in known):
         yield _encryption(view.reached, known)

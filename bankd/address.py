@@ -59,8 +59,10 @@ def is_unspecified(address: str) -> bool:
 
 
 def overlap(one: str, other: str) -> bool:
-    """Whether only one of two processes can listen, on `one` or on `other`. "[::]" is every interface, for IPv4 as well. Where a name leads is
-    not known."""
+    """Whether only one of two processes can listen, on `one` or on `other`.
+
+    "[::]" is every interface, for IPv4 as well. Where a name leads is not known.
+    """
     (host, port), (other_host, other_port) = split_address(one), split_address(other)
     if port != other_port:
         return False

@@ -2,9 +2,9 @@
 
 COMMANDS lists every command. Each imports its modules when it runs, so `--help` is fast.
 
-`main` is the only place that catches `NodeError`. It prints `error: REASON: sentence` on stderr and returns the exit code of the
-error. A lack of memory, and a file or a resource that the system refuses, get such a line, too. Any other exception is
-a bug: its stack is printed, and the exit code is 10.
+`main` is the only place that catches `NodeError`. It prints `error: REASON: sentence` on stderr and returns the exit
+code of the error. A lack of memory, and a file or a resource that the system refuses, get such a line, too. Any other
+exception is a bug: its stack is printed, and the exit code is 10.
 """
 
 import argparse
@@ -115,7 +115,10 @@ def run(words: Sequence[str]) -> int:
 
 
 def written(code: int) -> int:
-    """Flush stdout, and return the exit code. Otherwise the interpreter flushes it, and ends with another code if that fails."""
+    """Flush stdout, and return the exit code.
+
+    Otherwise the interpreter flushes it, and ends with another code if that fails.
+    """
     output = Output()
     output.attempt(show, "", end="")
     return output.exit_code(code)

@@ -40,7 +40,10 @@ class NodeView:
 
     @property
     def refilling(self) -> str:
-        """Why it counts in no quorum until a leader has refilled it, or "". Its own status has priority over the leader's."""
+        """Why it counts in no quorum until a leader has refilled it, or "".
+
+        Its own status has priority over the leader's.
+        """
         if self.status is not None:
             return self.status.refilling
         return "says the leader" if self.member is not None and self.member.refilling else ""
@@ -246,7 +249,10 @@ def why_unreachable(node: NodeView) -> str:
 
 
 def unfinished_change(latest_status: NodeStatus) -> str:
-    """Describe an unfinished membership change: the nodes, what it waits for, and how to cancel it. Empty: there is none."""
+    """Describe an unfinished membership change: the nodes, what it waits for, and how to cancel it.
+
+    Empty: there is none.
+    """
     changing = [f"{member.node_id} is {member.change}" for member in latest_status.members if member.change]
     if not changing:
         return ""
@@ -275,10 +281,10 @@ def upgrade_advice(view: ClusterView) -> str:
         return ""
     older = [node.name for node in view.nodes if node.status and node.status.cluster_version_max < newest]
     if older:
-        return f"{', '.join(older)} must run a newer bankd before the cluster version can be raised from {version} to {newest}"
+        return f"{', '.join(older)} must run a newer bankd before the cluster version can be raised from {version} to {newest}"  # noqa: E501
     return (
-        f"the cluster version can be raised from {version} to {newest}: run bankctl cluster upgrade when no node needs to go back to "
-        "its former program"
+        f"the cluster version can be raised from {version} to {newest}: "
+        "run bankctl cluster upgrade when no node needs to go back to its former program"
     )
 
 

@@ -60,8 +60,11 @@ class Refusal:
 
 
 def _reduce(error: Exception) -> tuple[object, ...]:
-    """Let pickle and copy restore an error. By default they call its class with the message alone, which fails if __init__ takes
-    other arguments, and breaks a process pool."""
+    """Let pickle and copy restore an error.
+
+    By default they call its class with the message alone, which fails if __init__ takes other arguments, and breaks a
+    process pool.
+    """
     return _without_init, (type(error), error.args), error.__dict__
 
 
@@ -151,7 +154,9 @@ class LimitExceeded(TransferRefused):
 
 
 class InvalidReversal(TransferRefused):
-    """Of the transfer to reverse only `left` was left (minor units): 0 if all was returned, or if it cannot be reversed.
+    """Only `left` minor units of the transfer were left to reverse.
+
+    `left` is 0 if all was returned, or if the transfer cannot be reversed.
 
     A transfer can be reversed at most 100 times. If `reverse` meets that limit, `metadata["limit"]` has it.
     """
@@ -178,8 +183,10 @@ class DeadlineExceeded(BankError):
 
 
 class OutcomeUnknown(BankError):
-    """A write was sent, and its answer was lost: it may have taken effect. Ask `get_transfer_status(tx_id)`,
-    or send it again with the same id: it takes effect at most once."""
+    """A write was sent, and its answer was lost: it may have taken effect.
+
+    Ask `get_transfer_status(tx_id)`, or send it again with the same id: it takes effect at most once.
+    """
 
     @property
     def tx_id(self) -> str:
@@ -191,7 +198,10 @@ class NotAllowed(BankError):
 
 
 class ProtocolError(Exception):
-    """The other side broke the framed protocol. Raised by wire/, caught by the owner of the connection, who closes it."""
+    """The other side broke the framed protocol.
+
+    Raised by wire/, caught by the owner of the connection, who closes it.
+    """
 
 
 class HandshakeRefused(Exception):
@@ -205,8 +215,10 @@ class HandshakeRefused(Exception):
 
 
 class TlsFailed(ConnectionError):
-    """The other side does not speak TLS, or one of the two does not accept the other's certificate. The message names the cause.
-    Raised by tls/, caught where every broken connection is."""
+    """The other side does not speak TLS, or one of the two does not accept the other's certificate.
+
+    The message names the cause. Raised by tls/, caught where every broken connection is.
+    """
 
 
 @unique
@@ -255,7 +267,7 @@ class FileUnusable(NodeError):
 
 
 class CertificateUnusable(NodeError):
-    """A file with a certificate, a key or a CA cannot be read, does not fit to the others, or belongs to another node."""
+    """A file with a certificate, a key or a CA is unreadable, does not match the others, or is another node's."""
 
     reason = "CERTIFICATE_UNUSABLE"
 
@@ -292,14 +304,18 @@ class LogDamaged(NodeError):
 
 
 class MustRefill(NodeError):
-    """A running node found that it lost acknowledged entries, or that its state is wrong. Raised by the driver of the
-    replica, caught where the node was started: the node restarts as refilling."""
+    """A running node found that it lost acknowledged entries, or that its state is wrong.
+
+    Raised by the driver of the replica, caught where the node was started: the node restarts as refilling.
+    """
 
     reason = "MUST_REFILL"
 
     def __init__(self, message: str, *, state_is_void: bool, copied: bool = False, began_anew: bool = False) -> None:
-        """`copied`: the data directory is an older copy, so that its term and vote may be old, too. `began_anew`: it was
-        made after the cluster began, so nothing in it is worth keeping."""
+        """`copied`: the data directory is an older copy, so that its term and vote may be old, too.
+
+        `began_anew`: it was made after the cluster began, so nothing in it is worth keeping.
+        """
         super().__init__(message)
         self.state_is_void = state_is_void
         self.copied = copied
@@ -307,14 +323,19 @@ class MustRefill(NodeError):
 
 
 class MustRestart(NodeError):
-    """A running node made a newer state durable, and has too little memory to hold both. It restarts within its process, with that state."""
+    """A running node made a newer state durable, and has too little memory to hold both.
+
+    It restarts within its process, with that state.
+    """
 
     reason = "MUST_RESTART"
 
 
 class MustJoin(NodeError):
-    """A node that joins a running cluster has no data directory yet, so it does not know the cluster's id. Raised before
-    anything is made, caught where the node was started: it asks the seeds for the id, and starts again."""
+    """A node that joins a running cluster has no data directory yet, so it does not know the cluster's id.
+
+    Raised before anything is made, caught where the node was started: it asks the seeds for the id, and starts again.
+    """
 
     reason = "MUST_JOIN"
 
@@ -332,8 +353,8 @@ class NodeRemoved(NodeError):
 
     def __init__(self, teller: str, index: str) -> None:
         super().__init__(
-            f"this node was removed from the cluster at log index {index}, says {teller} (to add it again, start it with an empty "
-            "data directory and cluster.join, then run bankctl cluster add-node)"
+            f"this node was removed from the cluster at log index {index}, says {teller} (to add it again, "
+            "start it with an empty data directory and cluster.join, then run bankctl cluster add-node)"
         )
 
 
@@ -350,8 +371,8 @@ class OutOfMemory(NodeError):
 
     def __init__(self) -> None:
         super().__init__(
-            "the system gave this process no more memory (give it more: raise the limit of its container, of its systemd unit, or of "
-            "ulimit; then start it again)"
+            "the system gave this process no more memory (give it more: "
+            "raise the limit of its container, of its systemd unit, or of ulimit; then start it again)"
         )
 
 

@@ -1,4 +1,6 @@
-"""What operators ask of a node, and what it answers, as values: its view of itself, its cluster and the mesh, digests, snapshots."""
+"""What operators ask of a node, and what it answers, as values: its view of itself, its cluster and the mesh,
+digests, snapshots.
+"""
 
 from enum import StrEnum, unique
 
@@ -142,12 +144,14 @@ class NodeStatus:
     disk_nearly_full: bool = False  # less is free than storage.min_free: while this node leads, writes are refused
     data_dir: str = ""  # full path; empty: unknown, as a node of an earlier version does not report it
     data_dir_is_new: bool = False  # this process made it
-    cluster_version: int = 0  # as far as this node knows (core/versions.py); 0: unknown, as a node of an earlier version does not report it
+    # As far as this node knows (core/versions.py); 0: unknown, as a node of an earlier version does not report it.
+    cluster_version: int = 0
     cluster_version_max: int = 1  # the newest that its program reads
     security: SecurityStatus | None = None  # None: unknown, as a node of an earlier version does not report it
     shortages: tuple[Shortage, ...] = ()
     catches_up: bool = False  # since its start it has not applied all that is committed, and so answers no calls yet
-    # From the proposal of a write until it takes effect, over the last 5 s; 0: unknown, as only a leader that gets writes knows it.
+    # From the proposal of a write until it takes effect, over the last 5 s; 0: unknown, as only a leader that gets
+    # writes knows it.
     commit_p50_us: int = 0
     commit_p99_us: int = 0
     clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
@@ -185,8 +189,10 @@ class Newcomer:
 @json_result
 @attrs.frozen
 class MembershipReport:
-    """How far a change of the members has come: who votes, who learns, and which node it waits for. Until it `is_done` it has to be
-    asked for again; of a change that was only tried: who would be members."""
+    """How far a change of the members has come: who votes, who learns, and which node it waits for.
+
+    Until it `is_done` it has to be asked for again; of a change that was only tried: who would be members.
+    """
 
     index: LogIndex  # of the configuration in force
     voters: tuple[NodeId, ...]

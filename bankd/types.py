@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, NewType
 
 import attrs
 
-# For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run time nothing checks
-# that again, because the check makes the creation of an object four times as slow.
+# For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run
+# time nothing checks that again, because the check makes the creation of an object four times as slow.
 if TYPE_CHECKING:
     from attrs import frozen as frozen
 else:
@@ -63,8 +63,9 @@ ROW_MALFORMED: Final = 254  # K14: a row that no node lets into the log; every n
 
 @attrs.frozen
 class Start:
-    """One start of a node, as it tells its peers: of which data directory, how often that has been started, this time
-    included, and a number drawn for this one time.
+    """One start of a node, as it reports it to its peers.
+
+    It names the data directory, the number of its starts including this one, and a number drawn for this start.
 
     Two processes of one directory share neither of the numbers; one of a directory and one of its older copy may share
     the first. `boots` 0: not said.
@@ -82,8 +83,10 @@ class Start:
 
 @attrs.frozen
 class Starts:
-    """What a data directory remembers of its own starts: how many there were, the present one included, and the nonces of
-    the latest of them, the present one's first."""
+    """What a data directory remembers of its own starts.
+
+    That is their number, including the current one, and the nonces of the latest, newest first.
+    """
 
     boots: int = 0
     nonces: tuple[int, ...] = ()

@@ -2,10 +2,11 @@
 
 It has the forms of a file of payments (`reader`), with the columns `account` and, if wanted, `initial_balance`.
 
-The id of the request that opens an account follows from the row: from the account and its balance. So the same row opens the account once, in
-whatever file it stands, and a later run learns when that was.
+The id of the request that opens an account follows from the row: from the account and its balance. So the same row
+opens the account once, in whatever file it stands, and a later run learns when that was.
 
-An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row with the total.
+An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row
+with the total.
 
 A file that `bankctl account list` wrote has the column `created_index`. Its accounts are taken exactly as they are.
 """

@@ -1,12 +1,14 @@
 """CSV as spreadsheets and people write it: find the column names, and the cells of every row. Pure.
 
 Rules
-- Commas, semicolons, tabs or bars separate the cells: the one that makes a row of column names of some line. A `sep=` line
-  stands above the names and says the same.
-- Rows above the column names are a title, unless they have as many cells as a row may have: no payment may be passed over.
-- No row may be wider than the column names, not even by an empty cell: `firm,ann,12,50,` would pay 12.00 instead of 12.50.
-- If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the amounts in two. That is
-  one fault for the whole file. Ids that count up (10, 11, 12) are not cents.
+- Commas, semicolons, tabs or bars separate the cells: the one that makes a row of column names of some line. A `sep=`
+  line stands above the names and says the same.
+- Rows above the column names are a title, unless they have as many cells as a row may have:
+  no payment may be passed over.
+- No row may be wider than the column names, not even by an empty cell: `firm,ann,12,50,` would pay 12.00 instead
+  of 12.50.
+- If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the
+  amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Cells come out as they stand in the file, with the spaces around them: what they mean is for the caller.
 """
@@ -64,7 +66,10 @@ def csv_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator
 
 
 def find_split_amounts(text: str, header: Header, layout: Layout) -> tuple[int, ValueError] | None:
-    """One fault for the whole file if a comma may have cut every amount in two. The first ordinary row ends the search."""
+    """One fault for the whole file if a comma may have cut every amount in two.
+
+    The first ordinary row ends the search.
+    """
     place = header.keys.index(layout.money) if layout.money in header.keys else len(header.keys)
     following = header.keys[place + 1 : place + 2]
     if header.separator != "," or not following or following[0] in layout.required:
@@ -92,7 +97,8 @@ def split_sentence(whole: str, rest: str) -> str:
     amount = f"{whole},{rest}"
     return (
         f"a comma separates the cells, so {amount} may be one amount, here and in every row "
-        f'(write it as "{amount}" in quotes, or save the file with semicolons; if {rest} is not part of it, write {whole}.00)'
+        f'(write it as "{amount}" in quotes, or save the file with semicolons; '
+        f"if {rest} is not part of it, write {whole}.00)"
     )
 
 

@@ -1,7 +1,8 @@
 """What the columns of a file are called, and what its values mean as people type them. Pure.
 
-`tidy` gives the value that a person meant. Spaces around it, no-break spaces, invisible characters and the two forms in which
-Unicode writes "é" come from keyboards, web pages and spreadsheets, and two values that differ in nothing else are the same.
+`tidy` gives the value that a person meant. Spaces around it, no-break spaces, invisible characters and the two forms in
+which Unicode writes "é" come from keyboards, web pages and spreadsheets, and two values that differ in nothing else are
+the same.
 """
 
 from collections.abc import Collection, Sequence

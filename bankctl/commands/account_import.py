@@ -1,6 +1,7 @@
 """`account import`: open the accounts of a file, one result line each.
 
-All rows are checked first. Sending the same file again opens nothing twice, because the id of a request follows from its row.
+All rows are checked first. Sending the same file again opens nothing twice, because the id of a request follows from
+its row.
 """
 
 from collections.abc import Iterator, Sequence

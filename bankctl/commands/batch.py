@@ -148,7 +148,7 @@ def advices(sending: Sending, *, names_ids: bool, names_no_ids: bool) -> Iterato
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
         yield f"warning: nothing was paid now: these payments were made on {day} (to pay them again, {all_again})"
     elif sending.refused == sending.rows > 0:
-        yield f"note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, {all_again})"
+        yield f"note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, {all_again})"  # noqa: E501
     elif sending.refused:
         own_file = "send them alone, in a file of their own" if names_no_ids else ""
         these_again = " and ".join(filter(None, (own_file, "give them new ids" if names_ids else "")))

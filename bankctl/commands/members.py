@@ -1,7 +1,7 @@
 """`cluster add-node`, `remove-node`, `replace-node`, `promote`: change the members while the cluster serves.
 
-Each command waits until the change is complete. An interrupted command does no harm: the same command continues. A command that removes
-a node asks for confirmation, and refuses to remove the only node that still has all data.
+Each command waits until the change is complete. An interrupted command does no harm: the same command continues. A
+command that removes a node asks for confirmation, and refuses to remove the only node that still has all data.
 """
 
 from collections.abc import Callable, Sequence
@@ -119,7 +119,10 @@ def ask_user(context: CommandContext, what: str, node: str) -> None:
 
 
 def wait_until_seen(context: CommandContext, node: str) -> None:
-    """Wait until gossip has announced a starting node. After NEW_NODE_WAIT_S the change itself fails, and says what to do."""
+    """Wait until gossip has announced a starting node.
+
+    After NEW_NODE_WAIT_S the change itself fails, and says what to do.
+    """
     give_up_at = monotonic() + NEW_NODE_WAIT_S
     is_told = False
     while not is_seen(context, node) and monotonic() < give_up_at:
@@ -191,5 +194,5 @@ def refuse_most_complete_node(view: ClusterView, node: NodeView) -> None:
     """If a node outside the cluster has more entries than the leader, the others lost their disks, not this node."""
     leader = view.leader
     if node.outside and leader is not None and node.applied > leader.applied_index:
-        message = f"{node.name} has applied {node.applied} entries, and the others only {leader.applied_index}: the others lost their disks, not {node.name}"
+        message = f"{node.name} has applied {node.applied} entries, and the others only {leader.applied_index}: the others lost their disks, not {node.name}"  # noqa: E501
         raise refusal("OTHERS_LOST_MORE", message, "stop the others, and put their data directories back")

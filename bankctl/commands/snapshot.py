@@ -1,16 +1,17 @@
 """`snapshot trigger`, `save`, `show`.
 
-`save` writes to a temporary file, replays it into a ledger, and only then renames it. So the real name always holds a sound
-backup, or what was there before, also after Ctrl-C, a crash, or two commands that save to the same name. `--force` replaces
-regular files only.
+`save` writes to a temporary file, replays it into a ledger, and only then renames it. So the real name always holds a
+sound backup, or what was there before, also after Ctrl-C, a crash, or two commands that save to the same name.
+`--force` replaces regular files only.
 
-A backup holds every write that was acknowledged before the command. A linearizable read gives the index that it must cover, as
-for `audit`. If no quorum answers, `--stale` saves what one node has, and prints a warning.
+A backup holds every write that was acknowledged before the command. A linearizable read gives the index that it must
+cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, and prints a warning.
 
-The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts again with the
-next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
+The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts
+again with the next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
 
-Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost (bankd/client/core/connection.py).
+Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost
+(bankd/client/core/connection.py).
 """
 
 import stat

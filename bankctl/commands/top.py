@@ -1,7 +1,7 @@
 """`cluster top`: ask the cluster again and again, and show what it answers.
 
-On a terminal a picture is drawn again in place, and the last one stays there at the end. Elsewhere each sample is a paragraph of plain lines, a
-JSON object in a line, or some records of one CSV table.
+On a terminal a picture is drawn again in place, and the last one stays there at the end. Elsewhere each sample is a
+paragraph of plain lines, a JSON object in a line, or some records of one CSV table.
 """
 
 import time

@@ -47,7 +47,7 @@ Both `bankctl` and [`bankd`](bankd.md) use these:
 | 8 | a check failed, the configuration has faults, or a node could not start or had to end |
 | 10 | a bug in the program |
 | 130 | Ctrl-C |
-"""
+"""  # noqa: E501
 
 
 def help_text(grammar: Grammar, subject: Command | Group) -> str:

@@ -264,7 +264,7 @@ def broken_toml(path: str, message: str, text: str) -> str:
 def lookalike(rest: str) -> str:
     """What people cannot see, or take for right, at the place where TOML ends."""
     if rest and not rest[0].isascii():
-        return f": there is a {unicodedata.name(rest[0], 'character')} (U+{ord(rest[0]):04X}), which TOML knows only in quotes"
+        return f": there is a {unicodedata.name(rest[0], 'character')} (U+{ord(rest[0]):04X}), which TOML knows only in quotes"  # noqa: E501
     word = re.match("[A-Za-z]*", rest)
     return f": write {word[0].lower()}" if word and word[0].lower() in ("true", "false") else ""
 

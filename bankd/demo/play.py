@@ -50,7 +50,7 @@ Type in another terminal:
   {restart_command(leader)} &
   {bankctl} audit
 
-Ctrl-C here ends everything."""
+Ctrl-C here ends everything."""  # noqa: E501
 
 
 def watch(cluster: LocalCluster) -> None:

@@ -219,14 +219,14 @@ def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
     voters = sorted(configuration.voters | configuration.voters_outgoing)
     open_entries = survivor.last_index - survivor.agreed_index
     yield f"{path}: node {identity.node_id} of cluster {identity.cluster} ({identity.cluster_id:016x})"
-    yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"
+    yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"  # noqa: E501
     yield f"ledger         {counted(ledger.account_count, 'account')}, {counted(ledger.transfer_count, 'transfer')}"
     yield f"voters         {' '.join(voters)}, of which too few answer for a majority"
-    yield f"may be lost    all writes acknowledged after entry {survivor.last_index}, if there were any: this node cannot know"
+    yield f"may be lost    all writes acknowledged after entry {survivor.last_index}, if there were any: this node cannot know"  # noqa: E501
     if open_entries:
         last = "the last entry" if open_entries == 1 else f"some of the last {open_entries} entries"
-        yield f"uncertain      {last} may never have been committed. The new cluster keeps them, even if no client got an answer"
-    yield "first check    that all other nodes are stopped: if they are only unreachable, they may continue, and there would be two banks"
+        yield f"uncertain      {last} may never have been committed. The new cluster keeps them, even if no client got an answer"  # noqa: E501
+    yield "first check    that all other nodes are stopped: if they are only unreachable, they may continue, and there would be two banks"  # noqa: E501
     yield "better option  start enough of the others for a majority: then nothing is lost"
     yield "how to choose  use the survivor whose last entry has the highest term, and among those the highest index:"
     yield "               run this command with --dry-run on each of them and compare the line `last`"
@@ -237,7 +237,7 @@ def _result_lines(survivor: Survivor, identity: Identity, path: Path) -> Iterato
     yield f"{path}: node {identity.node_id}, the only voter of a new cluster {identity.cluster}"
     yield f"cluster   {identity.cluster_id:016x}: nodes and clients of cluster {old.cluster_id:016x} refuse it"
     yield f"digest    {survivor.ledger.digest.hex()} after index {survivor.last_index}"
-    yield f"log       begins after index {base_index_after(survivor.last_index)}, so watches of the old cluster can continue where they were"
+    yield f"log       begins after index {base_index_after(survivor.last_index)}, so watches of the old cluster can continue where they were"  # noqa: E501
     yield f"kept      {replaced_path(path, old)} is the old directory: delete it when you no longer need it"
-    yield "next      start this node with `bankd serve CONFIG`; then, on each other machine, move the old data directory away and"
+    yield "next      start this node with `bankd serve CONFIG`; then, on each other machine, move the old data directory away and"  # noqa: E501
     yield "          run `bankd recover CONFIG`"

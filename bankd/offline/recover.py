@@ -174,7 +174,7 @@ def why_no_leader(config: Config, answers: Answers) -> str:
     statuses = [answer for _, answer in answers if isinstance(answer, NodeStatus)]
     if not statuses:
         silent = "; ".join(f"{address}: {str(answer).removeprefix(f'{address}: ')}" for address, answer in answers)
-        return f"no other node of cluster {config.cluster.name} answers ({silent}): start the other nodes, or correct cluster.name or the addresses"
+        return f"no other node of cluster {config.cluster.name} answers ({silent}): start the other nodes, or correct cluster.name or the addresses"  # noqa: E501
     there = " ".join(sorted(status.node_id for status in statuses))
     voters = sorted({member.node_id for status in statuses for member in status.members if member.voter})
     return (
@@ -223,7 +223,7 @@ def describe_plan(config: Config, leader: NodeStatus) -> str:
     else:
         change = f"All data on {name}'s lost disk is gone for this cluster. The others continue without it."
     then = ", and then votes again" if config.node.role == "voter" else ""
-    return f"{cluster}\n{change}\n{name} starts with an empty directory, {config.node.data_dir}: it gets a copy of the data{then}."
+    return f"{cluster}\n{change}\n{name} starts with an empty directory, {config.node.data_dir}: it gets a copy of the data{then}."  # noqa: E501
 
 
 def member_in(config: Config, leader: NodeStatus) -> MemberStatus | None:

@@ -122,7 +122,7 @@ class Replay:
             digest=ledger.digest,
         )
         if found.imbalance or found.negative_accounts:
-            message = f"expected balances that add up to 0, none below 0, not to {found.imbalance}, {found.negative_accounts} below 0"
+            message = f"expected balances that add up to 0, none below 0, not to {found.imbalance}, {found.negative_accounts} below 0"  # noqa: E501
             self.damages.append(Finding("ledger", None, message))
         return found
 

@@ -179,11 +179,11 @@ def _as_text(restored: Restored, file: Path, config: Config) -> Iterator[str]:
     others = [member for member in members if member != identity.node_id]
     first = f"run it on {', '.join(others)}, each with its own configuration, then " if others else ""
     yield f"{config.node.data_dir}: node {identity.node_id} of cluster {identity.cluster}, restored from {file}"
-    yield f"cluster  {identity.cluster_id:016x}, a new one: nodes of cluster {restored.backup_cluster_id:016x} refuse it"
+    yield f"cluster  {identity.cluster_id:016x}, a new one: nodes of cluster {restored.backup_cluster_id:016x} refuse it"  # noqa: E501
     yield f"members  {' '.join(members)}"
     yield f"ledger   {restored.accounts:,} accounts, {restored.transfers:,} transfers, as after index {header.index}"
     yield f"digest   {header.digest.hex()}"
-    yield f"log      begins after index {base_index_after(header.index)}, so watches of the old cluster can continue where they were"
+    yield f"log      begins after index {base_index_after(header.index)}, so watches of the old cluster can continue where they were"  # noqa: E501
     yield f"next     {first}start each with `bankd serve CONFIG`"
 
 

@@ -161,7 +161,7 @@ def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None
         filed = history.filed()
         for own, other in zip_longest(state.blocks(filed), blocks_in(reader)):
             if own != other:
-                return f"the same rows as after replaying the log: {_kind(own)} that differ from {_kind(other)} in the file"
+                return f"the same rows as after replaying the log: {_kind(own)} that differ from {_kind(other)} in the file"  # noqa: E501
         for file in reader.header.files:
             has_same = _has_same_transfers if file.kind is RowKind.TRANSFERS else _has_same_requests
             if not has_same(history.reader(file), state):

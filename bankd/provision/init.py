@@ -98,7 +98,7 @@ def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_
     if not has_tls:
         yield f"{written} written (next: bankd check {first}, then bankd serve {first})"
         return
-    yield f"{written} written, with TLS, because other machines can connect. Next, make certificates and a first caller:"
+    yield f"{written} written, with TLS, because other machines can connect. Next, make certificates and a first caller:"  # noqa: E501
     yield f"  bankd cert ca {cluster}"
     yield f"  bankd cert node {' '.join(nodes)}"
     yield "  bankd token add admin --role admin --token-file admin.token"

@@ -19,17 +19,17 @@ _VERIFICATION: Final = {
     19: _UNKNOWN_CA,  # so did its CA
     20: _UNKNOWN_CA,  # the CA is missing
     21: _UNKNOWN_CA,
-    WRONG_USE: "is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, a gateway's serverAuth)",
+    WRONG_USE: "is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, a gateway's serverAuth)",  # noqa: E501
 }
 
 # Alerts from the other side, and protocol errors, by a part of OpenSSL's name. For a certificate that is not valid yet
 # the alert is "bad".
 _ALERTS: Final = {
     "ALERT_UNKNOWN_CA": "it rejected our certificate: it does not know the CA that signed it",
-    "ALERT_CERTIFICATE_EXPIRED": "it rejected our certificate, which has expired, or one of its CAs has (make a new one: bankd cert ... --replace)",
+    "ALERT_CERTIFICATE_EXPIRED": "it rejected our certificate, which has expired, or one of its CAs has (make a new one: bankd cert ... --replace)",  # noqa: E501
     "ALERT_CERTIFICATE_REQUIRED": "it requires a client certificate",
     "NOT_RETURN_A_CERTIFICATE": "it has no certificate",
-    "ALERT_BAD_CERTIFICATE": "it rejected our certificate: not valid yet, or damaged (compare the clocks of both machines)",
+    "ALERT_BAD_CERTIFICATE": "it rejected our certificate: not valid yet, or damaged (compare the clocks of both machines)",  # noqa: E501
     "ALERT_UNSUPPORTED_CERTIFICATE": "it rejected our certificate: not made for this use",
     "ALERT_PROTOCOL_VERSION": "it does not speak TLS 1.3",
     "UNSUPPORTED_PROTOCOL": "it does not speak TLS 1.3",

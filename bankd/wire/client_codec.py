@@ -114,7 +114,9 @@ def decode_create_account(body: bytes) -> AccountCreated:
 
 
 def without_repeated_opening(body: bytes) -> bytes:
-    """The answer to an opening that was sent again because an answer was lost: the first request may have recorded it."""
+    """The answer to an opening that was sent again because an answer was lost: the first request may have
+    recorded it.
+    """
     response = parse(bank_pb2.CreateAccountResponse, body)
     response.repeated = False
     return response.SerializeToString()
@@ -154,7 +156,9 @@ def _detail(detail: ledger_pb2.TransferDetail) -> RowDetail:
 
 
 def without_repeats(body: bytes) -> bytes:
-    """The answer to a batch that was sent again because an answer was lost: its transfers may have been recorded by the first request."""
+    """The answer to a batch that was sent again because an answer was lost: its transfers may have been recorded by the
+    first request.
+    """
     response = parse(ledger_pb2.SubmitTransfersResponse, body)
     for detail in response.details:
         detail.repeated = False

@@ -5,9 +5,9 @@ The body of a COMMANDS entry is a CommandBatch that is never built as an object:
 make it an element of CommandBatch.commands. Protobuf fields may be concatenated, so what a client
 encoded once is what the log, the peers and apply see, fields that this program does not know included.
 
-Reading is total (K14). A body that some leader wrote is committed, so it cannot be sent back: what is
-no command becomes `Unreadable`, on every node alike. Only a version that this program cannot read stops the node, since a
-newer leader may mean something by it. An entry is read as the programs of its version read it (`schemas`).
+Reading is total (K14). A body that some leader wrote is committed, so it cannot be sent back: what is no command
+becomes `Unreadable`, on every node alike. Only a version that this program cannot read stops the node, since a newer
+leader may mean something by it. An entry is read as the programs of its version read it (`schemas`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -38,8 +38,9 @@ _COMMAND_TAGS: Final[Mapping[Method, bytes]] = {
 
 @frozen
 class DecodedBatch:
-    """The leader's stamp (0 where not even that could be read), the commands in their order, and the cluster version under which
-    they take effect."""
+    """The leader's stamp (0 where not even that could be read), the commands in their order, and the cluster version
+    under which they take effect.
+    """
 
     time_ns: TimeNs
     commands: list[Command]
@@ -58,7 +59,8 @@ def wrap_command(method: Method, request_body: bytes) -> bytes:
 
 
 def parse_wrapped(wrapped: bytes, version: int) -> pb.Command:
-    """One wrapped request, parsed from the very bytes, and as deep inside a batch, as an entry of this version will hold it.
+    """One wrapped request, parsed from the very bytes, and as deep inside a batch, as an entry of this version will
+    hold it.
 
     Raises ProtocolError: `decode_batch` would find an `Unreadable` here.
     """
@@ -143,7 +145,9 @@ def encode_configuration(configuration: Configuration, addresses: Mapping[NodeId
 
 
 def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Configuration, dict[NodeId, str]]:
-    """Read the body of a CONFIG entry. `has_version`: False for a program that reads only version 1, and does not know the field.
+    """Read the body of a CONFIG entry.
+
+    `has_version`: False for a program that reads only version 1, and does not know the field.
 
     Raises ProtocolError: the body is not configuration, has no voter or a member without an id.
     """

@@ -28,8 +28,9 @@ from bankd.types import frozen
 
 HEADER_BYTES: Final = 24
 FRAME_BYTES_MAX: Final = 4 * 1024 * 1024
-# The body of a request. What it becomes on its way (an entry, an AppendRequest, a frame) must still fit in a frame, with whatever fields
-# a newer client put in. BATCH_TRANSFERS_MAX rows of the longest ids take 3.2 MiB; with the longest memos fewer rows fit.
+# The body of a request. What it becomes on its way (an entry, an AppendRequest, a frame) must still fit in a frame,
+# with whatever fields a newer client put in. BATCH_TRANSFERS_MAX rows of the longest ids take 3.2 MiB;
+# with the longest memos fewer rows fit.
 REQUEST_BYTES_MAX: Final = 3584 * 1024
 HELLO_BYTES_MAX: Final = 4096  # the longest frame before a valid Hello
 SMALL_FRAME_BYTES_MAX: Final = 16 * 1024  # a node always has room for such a frame, also from a caller without rights

@@ -1,10 +1,10 @@
 """Encode and decode gossip messages, which are the bodies of frames.
 
-proto/gossip.proto has other names, which stay: GossipMessage is Letter there, PushPull Exchange, heartbeat `beat`, suspected_by
-`accuser`, and directory_id `identity`.
+proto/gossip.proto has other names, which stay: GossipMessage is Letter there, PushPull Exchange, heartbeat `beat`,
+suspected_by `accuser`, and directory_id `identity`.
 
-Decoding checks the form: names and addresses are valid, counters leave room to grow, lists are bounded and name each node once. Whether
-a claim is believed is decided in `core/gossip`.
+Decoding checks the form: names and addresses are valid, counters leave room to grow, lists are bounded and name each
+node once. Whether a claim is believed is decided in `core/gossip`.
 """
 
 import re

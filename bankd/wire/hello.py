@@ -1,10 +1,10 @@
 """The handshake: encode and decode the Hello, and check whether two sides may talk.
 
-The dialer sends its Hello and waits. The acceptor checks it, and answers with its own Hello, or with an ERROR frame that has the reason and
-ends the connection. Then the dialer checks the acceptor's Hello.
+The dialer sends its Hello and waits. The acceptor checks it, and answers with its own Hello, or with an ERROR frame
+that has the reason and ends the connection. Then the dialer checks the acceptor's Hello.
 
-A faulty configuration ends here with a clear reason: the wrong cluster, one node id for two nodes, or an old program. So does a data
-directory that has lost acknowledged writes, because it was emptied or replaced by an older copy.
+A faulty configuration ends here with a clear reason: the wrong cluster, one node id for two nodes, or an old program.
+So does a data directory that has lost acknowledged writes, because it was emptied or replaced by an older copy.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,8 @@ OLDER_COPY: Final = "OLDER_COPY"
 BOOTS_KEY: Final = "boots"  # the metadata key in an OLDER_COPY refusal
 REMOVED: Final = "REMOVED"
 PROGRAM_TOO_OLD: Final = "PROGRAM_TOO_OLD"
-INDEX_KEY: Final = "index"  # the metadata key in REMOVED and NODE_ID_REUSED: log index of the newest configuration that the refuser knows
+# The metadata key in REMOVED and NODE_ID_REUSED: log index of the newest configuration that the refuser knows.
+INDEX_KEY: Final = "index"
 FIRST_CONFIGURATION: Final = LogIndex(1)  # the log index of the configuration that a new cluster begins with
 NONCES_MAX: Final = 16  # a node remembers so many of its starts; decoding ignores further ones
 BOOTS_MAX: Final = 2**63 - 1  # a higher count in a refusal is false; this one leaves a node as many further starts
@@ -85,7 +86,10 @@ class Endpoint:
 
 @attrs.frozen
 class Hello:
-    """What one side says about itself. Clients leave the node id and directory id empty, and the cluster if they do not know it."""
+    """What one side says about itself.
+
+    Clients leave the node id and directory id empty, and the cluster if they do not know it.
+    """
 
     role: PeerRole
     cluster: str = ""
@@ -169,9 +173,10 @@ def check_hello(
 ) -> Refusal | None:
     """Return why the two sides may not talk, or None if they may. Each side calls this with its own Hello first.
 
-    `expected_node_id`: the node that a dialer wants to reach. `known`: the last start that this node has seen of the other one.
-    A different directory id means that the other node lost its disk, and must not vote again. An earlier start, or one that does not
-    follow the known one, means an older copy of the data directory: that node must be refilled before it votes.
+    `expected_node_id`: the node that a dialer wants to reach. `known`: the last start that this node has seen of the
+    other one. A different directory id means that the other node lost its disk, and must not vote again. An earlier
+    start, or one that does not follow the known one, means an older copy of the data directory: that node must be
+    refilled before it votes.
     """
     if min(ours.version_max, theirs.version_max) < max(ours.version_min, theirs.version_min):
         return _refused(
@@ -181,7 +186,8 @@ def check_hello(
 
 
 def _check_cluster(ours: Hello, theirs: Hello) -> Refusal | None:
-    # Nodes must know the cluster, and clients may leave it empty. A node that joins learns the cluster id through the mesh.
+    # Nodes must know the cluster, and clients may leave it empty. A node that joins learns the cluster id through
+    # the mesh.
     roles = {ours.role, theirs.role}
     name_needed = PeerRole.CLIENT not in roles
     id_needed = name_needed and PeerRole.MESH not in roles
@@ -196,8 +202,8 @@ def _check_cluster(ours: Hello, theirs: Hello) -> Refusal | None:
 def boots_in_refusal(refusal: Refusal, ours: Hello) -> int | None:
     """Return how many starts of this node the other side has seen, if it refused our Hello as an older copy.
 
-    Return None for a number that cannot be true: it must belong to a start that this node remembers, or to a later one. A node that
-    is already refilling as an older copy ignores it.
+    Return None for a number that cannot be true: it must belong to a start that this node remembers, or to a later one.
+    A node that is already refilling as an older copy ignores it.
     """
     boots = _number(refusal, OLDER_COPY, BOOTS_KEY)
     if boots is None or ours.copied:
@@ -206,7 +212,8 @@ def boots_in_refusal(refusal: Refusal, ours: Hello) -> int | None:
 
 
 def has_bootstrapped_again(refusal: Refusal, ours: Hello) -> bool:
-    """Whether this node, if it is new, bootstrapped a cluster that already existed, because its data directory was emptied.
+    """Whether this node, if it is new, bootstrapped a cluster that already existed, because its data directory
+    was emptied.
 
     The other side then knows this node with another data directory, and has a later configuration than the first one.
     """
@@ -217,8 +224,8 @@ def has_bootstrapped_again(refusal: Refusal, ours: Hello) -> bool:
 def check_unlisted_peer(ours: Hello, theirs: Hello, former: DirectoryId | None) -> Refusal | None:
     """Return why a node that is in no configuration known here may not connect as a peer, or None if it may.
 
-    It may if it knows a newer configuration: it was added since then, and may even lead. `former`: the directory id of a removed
-    member with its name, if there was one.
+    It may if it knows a newer configuration: it was added since then, and may even lead. `former`: the directory id of
+    a removed member with its name, if there was one.
     """
     if theirs.configuration_index > ours.configuration_index:
         return None
@@ -233,7 +240,8 @@ def check_unlisted_peer(ours: Hello, theirs: Hello, former: DirectoryId | None) 
 
 
 def check_program(ours: Hello, theirs: Hello) -> Refusal | None:
-    """Return why a node may not take part in this cluster, or None if it may: its program must read the cluster version.
+    """Return why a node may not take part in this cluster, or None if it may: its program must read the
+    cluster version.
 
     Ask this last: a node that was removed must learn that.
     """
@@ -241,8 +249,9 @@ def check_program(ours: Hello, theirs: Hello) -> Refusal | None:
         return None
     return _refused(
         PROGRAM_TOO_OLD,
-        f"node {theirs.node_id!r} runs {theirs.software or 'a program'} that reads cluster versions up to {theirs.cluster_version_max}, "
-        f"and this cluster has version {ours.cluster_version}: start it with a newer bankd",
+        f"node {theirs.node_id!r} runs {theirs.software or 'a program'} that reads cluster versions up to "
+        f"{theirs.cluster_version_max}, and this cluster has version {ours.cluster_version}: "
+        "start it with a newer bankd",
     )
 
 
@@ -294,7 +303,9 @@ def _check_start(ours: Hello, theirs: Hello, known: Start) -> Refusal | None:
 
 
 def directory_in_use(name: NodeId) -> Refusal:
-    """Return the refusal for a node with an older copy of a data directory, while the node with the later start is connected."""
+    """Return the refusal for a node with an older copy of a data directory, while the node with the later start
+    is connected.
+    """
     return _refused(
         "NODE_ID_TAKEN",
         f"another process runs as node {name!r}, with a copy of this data directory: stop one of the two",
@@ -302,7 +313,10 @@ def directory_in_use(name: NodeId) -> Refusal:
 
 
 def _is_later(theirs: Hello, known: Start) -> bool:
-    """Whether the other node is in its known start, or in a later one. If it no longer remembers the known start, it is believed."""
+    """Whether the other node is in its known start, or in a later one.
+
+    If it no longer remembers the known start, it is believed.
+    """
     since = theirs.boots - known.boots
     return since >= len(theirs.nonces) or (since >= 0 and theirs.nonces[since] == known.nonce)
 

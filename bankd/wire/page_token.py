@@ -2,18 +2,20 @@
 
     <log index>.<rows that count>.<next row>.<checksum of the conditions>
 
-Any node can read it, also after a restart or an upgrade. The checksum finds a client that changed the conditions between two pages.
+Any node can read it, also after a restart or an upgrade. The checksum finds a client that changed the conditions
+between two pages.
 
     <log index>_<place>     behind so many changes of this entry
     <log index>             behind all of them
 
 People and programs keep the position of a change, so it has a meaning that they can see.
 
-If a request asks for it, both get a suffix: a hyphen and 15 letters, as in 4182_3-kqzmxwimfhjqtrb. The letters are the two
-numbers of a `Mark` in base 26, and tie the position to the history of its bank (core/ledger/reads/marks.py). They also keep
-`int()`, pandas and YAML from reading 4182_3 as the log index 41823.
+If a request asks for it, both get a suffix: a hyphen and 15 letters, as in 4182_3-kqzmxwimfhjqtrb. The letters are the
+two numbers of a `Mark` in base 26, and tie the position to the history of its bank (core/ledger/reads/marks.py). They
+also keep `int()`, pandas and YAML from reading 4182_3 as the log index 41823.
 
-Nodes of older versions refuse a text with a suffix. So clients send the suffix in a field of its own, which these ignore.
+Nodes of older versions refuse a text with a suffix. So clients send the suffix in a field of its own, which
+these ignore.
 """
 
 import re

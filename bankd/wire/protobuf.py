@@ -1,7 +1,8 @@
-"""Parse protobuf messages from other machines, and write the few pieces of protobuf's encoding that are put together by hand.
+"""Parse protobuf messages from other machines, and write the few pieces of protobuf's encoding that are put together
+by hand.
 
-By hand go messages around bytes that need no further copy. The generated classes first copy what they build into freshly mapped memory:
-2.4 ms for a message of one MiB, which `b"".join` puts together in 0.05 ms.
+By hand go messages around bytes that need no further copy. The generated classes first copy what they build into
+freshly mapped memory: 2.4 ms for a message of one MiB, which `b"".join` puts together in 0.05 ms.
 """
 
 import re
@@ -40,13 +41,19 @@ def parse(message_class: type[M], body: bytes) -> M:
 
 
 def to_message(message_class: type[T], value: object, **others: Any) -> T:
-    """Make a message from the attributes of `value` that are called like its fields. `others`: the fields for which that is not so."""
+    """Make a message from the attributes of `value` that are called like its fields.
+
+    `others`: the fields for which that is not so.
+    """
     names = message_class.DESCRIPTOR.fields_by_name.keys() - others.keys()
     return message_class(**{name: getattr(value, name) for name in names}, **others)
 
 
 def to_value(value_class: type[V], message: Message, **others: Any) -> V:
-    """Make a value from the fields of a message that are called like its attributes. `others`: the attributes for which that is not so."""
+    """Make a value from the fields of a message that are called like its attributes.
+
+    `others`: the attributes for which that is not so.
+    """
     names = [field.name for field in attrs.fields(value_class) if field.name not in others]  # type: ignore[arg-type]
     return value_class(**{name: getattr(message, name) for name in names}, **others)
 
@@ -77,7 +84,10 @@ def varint(number: int) -> bytes:
 
 
 def varint_fields(*fields: tuple[bytes, int]) -> bytearray:
-    """Integer fields one after the other, each with its tag. One call for all takes half the time of a `varint` for each."""
+    """Integer fields one after the other, each with its tag.
+
+    One call for all takes half the time of a `varint` for each.
+    """
     data = bytearray()
     for tag, number in fields:
         data += tag

@@ -1,12 +1,13 @@
 """Encode what nodes say to each other, Raft messages, digests and clocks, as the bodies of frames, and decode it.
 
-Sender and receiver are those of the connection, and are not repeated in the bytes. Decoding checks the form: kinds are known, numbers
-leave room to count on, entries follow each other without a gap and with terms that never decrease. Whether a message makes sense now
-is decided in `core/raft`.
+Sender and receiver are those of the connection, and are not repeated in the bytes. Decoding checks the form: kinds are
+known, numbers leave room to count on, entries follow each other without a gap and with terms that never decrease.
+Whether a message makes sense now is decided in `core/raft`.
 
-Entry bodies are the bulk of all traffic, so an AppendRequest is put together by hand, and its bodies are copied once. For one of 64 KiB
-that takes 10 us, and 30 us by the generated class; for a single transfer 4.0 us and 4.4 us. Messages that have only numbers are written by hand, too:
-a node that has just woken pays for the amount of code that it runs through.
+Entry bodies are the bulk of all traffic, so an AppendRequest is put together by hand, and its bodies are copied once.
+For one of 64 KiB that takes 10 us, and 30 us by the generated class; for a single transfer 4.0 us and 4.4 us. Messages
+that have only numbers are written by hand, too: a node that has just woken pays for the amount of code that it
+runs through.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

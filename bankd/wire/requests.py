@@ -227,7 +227,7 @@ def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
 
 
 def _too_many_controls() -> Refusal:
-    message = f"a batch has at most {BATCH_TRANSFERS_MAX} transfers, without control characters in their texts, and this one has many more"
+    message = f"a batch has at most {BATCH_TRANSFERS_MAX} transfers, without control characters in their texts, and this one has many more"  # noqa: E501
     return Refusal(Code.INVALID_ARGUMENT, "BATCH_TOO_LARGE", message, metadata={"limit": str(BATCH_TRANSFERS_MAX)})
 
 

@@ -265,7 +265,9 @@ def _changes_page(request: Request, page: ChangesPage, index: LogIndex, age_ms: 
 
 
 def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:
-    """All that was ever committed has been read, so the client would wait for changes that it then takes for the following ones."""
+    """All that was ever committed has been read, so the client would wait for changes that it then takes for the
+    following ones.
+    """
     message = (
         f"the log ends at index {index}, before the position {encode_position(position)}: it belongs to another bank, "
         "or to this one before an older backup was restored"

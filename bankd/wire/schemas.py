@@ -1,8 +1,9 @@
 """The messages of log entries, as the programs of each cluster version know them.
 
-All nodes must read an entry alike, whatever program they run (S3). An old program ignores a field that came later, whatever is in
-it. This program knows the field, and would refuse the whole command if the field's text were not UTF-8. So it reads an entry of an
-older version with messages that lack the later fields. They are made from the present ones (`core.versions.NEW_FIELDS`).
+All nodes must read an entry alike, whatever program they run (S3). An old program ignores a field that came later,
+whatever is in it. This program knows the field, and would refuse the whole command if the field's text were not UTF-8.
+So it reads an entry of an older version with messages that lack the later fields. They are made from the present ones
+(`core.versions.NEW_FIELDS`).
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -30,7 +31,10 @@ def batch_class(version: int) -> BatchClass:
 
 
 def without_fields(removed: Collection[str]) -> BatchClass:
-    """Return `CommandBatch` from a schema that lacks these fields. They have full names, such as bank.v1.AccountId.id."""
+    """Return `CommandBatch` from a schema that lacks these fields.
+
+    They have full names, such as bank.v1.AccountId.id.
+    """
     if not removed:
         return entry_pb2.CommandBatch
     pool = DescriptorPool()
@@ -58,11 +62,14 @@ _START_GROUP: Final = 3  # protobuf's wire type
 
 
 def refuse_groups(*messages: Message) -> None:
-    """Refuse a write whose unknown fields have a group, the old encoding of nested messages. `messages`: the request and those inside it.
+    """Refuse a write whose unknown fields have a group, the old encoding of nested messages.
 
-    Clients with newer programs may send unknown fields, and these reach the log. A parser has to walk through a group, and gives up at
-    some depth, which differs between programs and counts from the outermost message. So a follower might not read what the leader read,
-    and they would apply different things (S3). All other values are skipped by their length. proto3 has no groups.
+    `messages`: the request and those inside it.
+
+    Clients with newer programs may send unknown fields, and these reach the log. A parser has to walk through a group,
+    and gives up at some depth, which differs between programs and counts from the outermost message. So a follower
+    might not read what the leader read, and they would apply different things (S3). All other values are skipped by
+    their length. proto3 has no groups.
 
     Raises ProtocolError: there is a group.
     """
@@ -75,8 +82,8 @@ def refuse_groups(*messages: Message) -> None:
 def refuse_later_fields(versions: Versions, *messages: Message) -> Refusal | None:
     """Return why a request cannot be logged now, or None if it can: it has a field that came with a later version.
 
-    All nodes would ignore that field, and the client would get the answer that all went well. `messages`: the request and those inside it,
-    parsed by `batch_class(versions.now)`.
+    All nodes would ignore that field, and the client would get the answer that all went well. `messages`: the request
+    and those inside it, parsed by `batch_class(versions.now)`.
     """
     version, newest = versions
     later = _LATER_FIELDS.get(version, {})

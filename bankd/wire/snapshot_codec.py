@@ -1,7 +1,7 @@
 """What operators ask of one node about snapshots, both ways: to take one, and to read its file in parts.
 
-A part is raw bytes of the file. Only the whole proves itself (bankd/storage/snapshots/format.py), so the reader of parts
-verifies the file that results. What is checked here is that a part belongs to the file that was asked for, and
+A part is raw bytes of the file. Only the whole proves itself (bankd/storage/snapshots/format.py), so the reader of
+parts verifies the file that results. What is checked here is that a part belongs to the file that was asked for, and
 brings the reader on.
 """
 

@@ -20,8 +20,9 @@ contains, and nothing is raised.
 | `restore`, `block_validation` | make a ledger from these blocks |
 | `partial_ledger` | make one that decides certain transfers as this one would |
 
-The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then `forget` step by step). Nothing else
-changes: where the ledger may need one of them, it says so instead of answering (`RowsWanted`, `PageWanted`), and has changed nothing.
+The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then
+`forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
+(`RowsWanted`, `PageWanted`), and has changed nothing.
 
 Invariants: M1 to M3 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
 """
@@ -136,7 +137,8 @@ class Ledger:
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted:
         """Apply the commands of the entry at `index`, in order. Return one outcome for each.
 
-        If that may need rows from history files, return which ones, and change nothing: `supply` them, and apply the entry again.
+        If that may need rows from history files, return which ones, and change nothing:
+        `supply` them, and apply the entry again.
 
         `time_ns` is the timestamp of the entry, an unsigned 64-bit number. Leaders never write an earlier one than
         before (K15). If there is one nevertheless, the previous timestamp counts: recorded times never decrease.
@@ -223,13 +225,16 @@ class Ledger:
     def accounts_changed_since(self, index: LogIndex) -> set[AccountId] | None:
         """Return the accounts for which `ListChanges` has a change at this log index or later.
 
-        `@opening` stands for accounts that a transfer names and that did not exist. Return None if some of the transfers
-        are in history files.
+        `@opening` stands for accounts that a transfer names and that did not exist. Return None if some of the
+        transfers are in history files.
         """
         return self._changes.accounts_behind(ChangePosition(index, 0))
 
     def prepare(self, query: Query) -> bool:
-        """Do a part of the work that `read` would do first. Return whether nothing is left of it. So a caller can do other things in between."""
+        """Do a part of the work that `read` would do first.
+
+        Return whether nothing is left of it. So a caller can do other things in between.
+        """
         if isinstance(query, (ListTransfers, ListChanges)):
             return self._history.prepare(query)
         if isinstance(query, ListAccounts):
@@ -237,7 +242,10 @@ class Ledger:
         return True
 
     def read(self, query: Query) -> Answer | Wanted:
-        """Answer from the current state, or return what is needed from history files: `supply` the rows and read again, or call `filed_page`."""
+        """Answer from the current state, or return what is needed from history files.
+
+        In the second case, `supply` the rows and read again, or call `filed_page`.
+        """
         match query:
             case GetBalance():
                 balance = self._accounts.balance(query.account)
@@ -316,7 +324,10 @@ class Ledger:
 
 
 def with_next_entry(wanted: RowsWanted, commands: Sequence[Command]) -> RowsWanted:
-    """Add what the entry after those of `wanted` needs. Files never change, so the answer holds whatever the entries before it do."""
+    """Add what the entry after those of `wanted` needs.
+
+    Files never change, so the answer holds whatever the entries before it do.
+    """
     ids, request_ids = _in_doubt(wanted.filed, commands)
     return RowsWanted(
         wanted.filed,
@@ -332,7 +343,9 @@ def _in_doubt(filed: Filed, commands: Sequence[Command]) -> tuple[Sequence[str],
 
 
 def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the ids of all transfers in the commands and of those that they reverse, and the request ids of openings."""
+    """Return the ids of all transfers in the commands and of those that they reverse, and the request ids
+    of openings.
+    """
     if len(commands) == 1 and isinstance(commands[0], SubmitTransfers) and "reverses" not in commands[0].optional:
         return commands[0].tx_ids, ()
     batches = [command for command in commands if isinstance(command, SubmitTransfers)]
@@ -360,14 +373,14 @@ def _runs(commands: Sequence[Command]) -> Iterator[tuple[list[SubmitTransfers], 
 class FrozenState:
     """The state at one log index, which stays the same while the ledger applies further entries.
 
-    Only the balances are copied. All other columns only grow, so they are shared, and only the rows that `head` counts may be read. The cost
-    does not depend on the number of transfers.
+    Only the balances are copied. All other columns only grow, so they are shared, and only the rows that `head` counts
+    may be read. The cost does not depend on the number of transfers.
 
-    Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill whole files. So the
-    ledger must not forget rows meanwhile.
+    Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
+    whole files. So the ledger must not forget rows meanwhile.
 
-    Limits: the copy takes 2 ms for 100,000 accounts and 20 ms for a million. While a frozen state exists, an account takes 8 bytes more, and
-    32 more if its balance has changed since.
+    Limits: the copy takes 2 ms for 100,000 accounts and 20 ms for a million. While a frozen state exists, an account
+    takes 8 bytes more, and 32 more if its balance has changed since.
     """
 
     head: StateHead
@@ -416,8 +429,8 @@ class FrozenState:
     def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
         """Yield the head and the blocks of `state_blocks`. Making one block takes 0.1 ms or less.
 
-        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two blocks.
-        Each call begins with the head again.
+        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
+        blocks. Each call begins with the head again.
         """
         begin, end = 0 if filed is None else filed.rows, self.head.transfers
         runs = self._transfers.runs

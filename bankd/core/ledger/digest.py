@@ -1,4 +1,6 @@
-"""The state digest: a hash chain over everything that the ledger does. Two nodes compare 16 bytes at one log index (S3).
+"""The state digest: a hash chain over everything that the ledger does.
+
+Two nodes compare 16 bytes at one log index (S3).
 
     digest(n) = blake2b-128(digest(previous entry with commands) | index | time | number of parts | lengths | parts)
 

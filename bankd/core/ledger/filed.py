@@ -1,11 +1,12 @@
 """What the ledger and its driver tell each other about rows that are in history files.
 
-There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0 since the bank's first one, and
-no row ever changes. The driver writes the oldest ones to history files of equal length, and the ledger then forgets them. Where it may need them
-again, `Ledger.apply` and `Ledger.read` return what is wanted instead of an answer, and have changed nothing. The driver reads it and passes it in.
+There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0
+since the bank's first one, and no row ever changes. The driver writes the oldest ones to history files of equal length,
+and the ledger then forgets them. Where it may need them again, `Ledger.apply` and `Ledger.read` return what is wanted
+instead of an answer, and have changed nothing. The driver reads it and passes it in.
 
-Files know accounts by number. So in a `FiledTransfer` the ids of source and target are empty, and the ledger fills them in, except for
-COMMITTED_INVALID_ACCOUNT, where the file has both ids.
+Files know accounts by number. So in a `FiledTransfer` the ids of source and target are empty, and the ledger fills them
+in, except for COMMITTED_INVALID_ACCOUNT, where the file has both ids.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -51,7 +52,10 @@ class FiledIds(Protocol):
     """What memory knows of the ids in history files."""
 
     def in_doubt(self, ids: Sequence[str]) -> Sequence[str]:
-        """Return those of the ids that a file may have; all others are surely new. They may be any strings, also malformed ones."""
+        """Return those of the ids that a file may have; all others are surely new.
+
+        They may be any strings, also malformed ones.
+        """
 
 
 @attrs.frozen(eq=False)
@@ -89,7 +93,8 @@ class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
     filed: Filed
-    entries: range  # the log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too
+    # The log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too.
+    entries: range
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
 
@@ -108,8 +113,9 @@ class RowsRead:
 class PageWanted:
     """A page of a history, all of it in files. The answer is a `PageRead`.
 
-    A page never mixes files and memory: it may be short, and its token leads on. `since_ns`, `until_ns` and `until_index` of the query may cut
-    the range further. It can be empty, even on the first page, which has a balance nevertheless.
+    A page never mixes files and memory: it may be short, and its token leads on. `since_ns`, `until_ns` and
+    `until_index` of the query may cut the range further. It can be empty, even on the first page, which has a
+    balance nevertheless.
     """
 
     query: ListTransfers
@@ -124,7 +130,10 @@ class PageWanted:
 
 @attrs.frozen
 class BalancesWanted:
-    """A page of accounts as of a log index. The answer is a `PageRead` without transfers, with a balance for each account."""
+    """A page of accounts as of a log index.
+
+    The answer is a `PageRead` without transfers, with a balance for each account.
+    """
 
     page: AccountsPage  # with what the accounts held before row `end`
     numbers: tuple[int, ...]  # of these accounts
@@ -141,8 +150,8 @@ class PageRead:
     balance: int | None  # if it was wanted: before row `begin` if the oldest come first, otherwise before row `end`
     next_row: int | None  # `Position.row` of the next page; None: no other row from `begin` to `end` can match
     rows_read: int  # as in `TransfersPage`
-    # For a page of changes: how many transfers of its log entry come before each one; and the same for the row behind the page, with the log
-    # index of the last row before that.
+    # For a page of changes: how many transfers of its log entry come before each one; and the same for the row behind
+    # the page, with the log index of the last row before that.
     places: tuple[int, ...] = ()
     behind: tuple[LogIndex, int] | None = None
 

@@ -13,7 +13,8 @@ Answers 3 to 5 are recorded if there is a request id (K10), so the same request 
 request id nothing is recorded, and a retry of a successful opening is told that the account exists. A request id and a
 transfer id may be equal: they are separate namespaces.
 
-A client that opens an account "unless it exists" records a request each time. So the oldest requests leave the memory for history files, as transfers do.
+A client that opens an account "unless it exists" records a request each time. So the oldest requests leave the memory
+for history files, as transfers do.
 """
 
 from array import array
@@ -34,8 +35,8 @@ from bankd.types import AccountId, LogIndex, TimeNs, TxId
 class Openings:
     """Owns the recorded requests: their columns, and the row of each request id.
 
-    Invariant: rows are in the order in which the requests were decided. A row never changes. Those before `first_row` are in history
-    files, and the columns begin there.
+    Invariant: rows are in the order in which the requests were decided. A row never changes. Those before `first_row`
+    are in history files, and the columns begin there.
     """
 
     _accounts: Accounts
@@ -59,7 +60,10 @@ class Openings:
         trace: list[bytes],
         filed: Mapping[str, RecordedRequest],
     ) -> AccountCreated | RequestConflict | Malformed:
-        """Open the account, or return why not. Append what the state digest must cover to `trace`. `filed` has the request, if a history file has it."""
+        """Open the account, or return why not.
+
+        Append what the state digest must cover to `trace`. `filed` has the request, if a history file has it.
+        """
         if validate_create_account(command) is not None:
             trace.append(b"malformed")
             return Malformed()

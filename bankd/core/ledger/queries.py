@@ -36,7 +36,10 @@ class ListAccounts:
 
 @attrs.frozen
 class Mark:
-    """What ties a position to the history of its bank (marks.py). No change before the position is younger than `time_ms`."""
+    """What ties a position to the history of its bank (marks.py).
+
+    No change before the position is younger than `time_ms`.
+    """
 
     bank: int
     time_ms: int
@@ -69,7 +72,10 @@ class ListTransfers:
 
 @attrs.frozen(order=True)
 class ChangePosition:
-    """Between two changes: `place` changes of the entry at `index` come before it, and all of the entries before that one."""
+    """A position between two changes.
+
+    Before it are `place` changes of the entry at `index`, and all changes of earlier entries.
+    """
 
     index: LogIndex
     place: int
@@ -112,8 +118,10 @@ class AccountsPage:
 
 @attrs.frozen
 class TransfersPage:
-    """`balances` are those of the account after each transfer, or empty if none was asked for. `balance` is the one where the first page
-    begins: before its first transfer if the oldest come first, otherwise after it. None: there was no such account yet.
+    """`balances` are those of the account after each transfer, or empty if none was asked for.
+
+    `balance` is the one where the first page begins: before its first transfer if the oldest come first, otherwise
+    after it. None: there was no such account yet.
     """
 
     records: tuple[TransferRecord, ...]

@@ -1,4 +1,6 @@
-"""Make a ledger from the blocks of a frozen state. It continues exactly as the original: with the same answers, retries and digests (S3, C04).
+"""Make a ledger from the blocks of a frozen state.
+
+It continues exactly as the original: with the same answers, retries and digests (S3, C04).
 
     builder = LedgerBuilder()
     for block in blocks:
@@ -7,8 +9,8 @@
 
 If the state has history files, `LedgerBuilder(filed)` names them.
 
-Each block is checked before it is added. So the result is a ledger with all its invariants, or `StateInvalid`. Blocks may
-have any number of rows except 0. Memory is allocated for rows that arrive, not for those that the head announces.
+Each block is checked before it is added. So the result is a ledger with all its invariants, or `StateInvalid`. Blocks
+may have any number of rows except 0. Memory is allocated for rows that arrive, not for those that the head announces.
 
 Adding a block of ROWS_MAX takes about 1 ms, or 10 ms when a dict grows.
 

@@ -58,8 +58,9 @@ class Outbox:
 class State:
     """The shared state of one node.
 
-    Invariant: the term never decreases; stable_hard_state.term <= written_hard_state.term <= term. Invariant: `leads`
-    is true, and leader_id is node_id, exactly if role is LEADER; candidates and pre-candidates know no leader.
+    Invariant: the term never decreases; stable_hard_state.term <= written_hard_state.term <= term.
+    Invariant: `leads` is true, and leader_id is node_id, exactly if role is LEADER; candidates and pre-candidates know
+    no leader.
     Invariant: configuration is that of `configurations.newest`.
     """
 

@@ -14,8 +14,9 @@ have started from a snapshot that an old program took, and whose configuration l
 When a snapshot is due (`snapshot_policy`), nothing more is applied until `schedule_next_snapshot`, because the
 snapshot must have the state at exactly this index.
 
-An entry may need transfers that are in history files (`wanted`): a repeated id, for example. Then nothing more is applied until `supply`.
-What the next entries need is asked for with it: in a long history nearly every large batch of random ids has a few that are in doubt.
+An entry may need transfers that are in history files (`wanted`): a repeated id, for example. Then nothing more is
+applied until `supply`. What the next entries need is asked for with it: in a long history nearly every large batch of
+random ids has a few that are in doubt.
 """
 
 from collections import deque
@@ -66,8 +67,9 @@ class EntryCodec:
 
 @attrs.frozen
 class Applied:
-    """What a node knows about the log up to its applied index, besides the ledger: the term of the last applied entry,
-    the body of the newest CONFIG entry, and the total size of the commands.
+    """What a node knows about the log up to its applied index, besides the ledger.
+
+    That is the term of the last applied entry, the body of the newest CONFIG entry, and the total size of the commands.
     """
 
     term: Term
@@ -139,15 +141,20 @@ class Applier:
         self.wanted, self._rows_supplied = None, len(read.transfers) + len(read.requests)
 
     def ask_one_by_one(self) -> bool:
-        """The driver cannot read what is `wanted`. If that is for several entries, forget it and return True: the first ones may need no damaged file."""
+        """The driver cannot read what is `wanted`.
+
+        If that is for several entries, forget it and return True: the first ones may need no damaged file.
+        """
         if self.wanted is None or len(self.wanted.entries) == 1:
             return False
         self._alone_before, self.wanted = self.wanted.entries.stop, None
         return True
 
     def apply(self, budget_ns: int, replies: list[Reply]) -> int:
-        """Apply entries until the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an entry wants rows from
-        history files. Append the answers to `replies`.
+        """Apply entries until the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an
+        entry wants rows from history files.
+
+        Append the answers to `replies`.
 
         Returns what is left of the budget: 0 or less if it is used up.
 

@@ -1,7 +1,7 @@
 """A replica: Raft orders the commands, the ledger applies them, and every caller gets an answer.
 
-The driver passes in events with `step`, then calls `ready()` once and carries out the effects (docs/architecture.md). All
-writes that wait become **one** log entry. Committed entries are applied immediately, in log order.
+The driver passes in events with `step`, then calls `ready()` once and carries out the effects (docs/architecture.md).
+All writes that wait become **one** log entry. Committed entries are applied immediately, in log order.
 
 Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time
@@ -12,9 +12,9 @@ Rules:
   that are already committed get their outcome.
 - Nodes compare state digests (`comparison`). When this node's state is known to be wrong, it sends nothing that may
   depend on the state. The driver stops the replica and fetches the state from another node.
-- The ledger may need transfers that are in history files, for an entry or for a read. The driver reads them (`Effects.wanted`, `HistoryRead`).
-  Until they come, no further entry is applied. Everything else goes on. If a file cannot be read, reads are refused, and what an entry needs is
-  asked for again from time to time.
+- The ledger may need transfers that are in history files, for an entry or for a read. The driver reads them
+  (`Effects.wanted`, `HistoryRead`). Until they come, no further entry is applied. Everything else goes on. If a file
+  cannot be read, reads are refused, and what an entry needs is asked for again from time to time.
 - Work is limited when it enters: `waiting_calls_max` writes and as many reads, which do not take each other's places
   (K13), one leadership transfer, and `QUEUED_BYTES_MAX` for writes that are not proposed yet. One `ready()` applies
   and answers only what fits into the time limits in `costs`, so that a backlog never delays heartbeats.
@@ -107,7 +107,10 @@ class Replica:
         snapshot: SnapshotRef | None = None,
         version_of_all: int = CLUSTER_VERSION_FIRST,
     ) -> None:
-        """`applied` belongs to `ledger`. `snapshot` is the newest durable one, as passed to `raft`. `version_of_all`: see `Upgrade`."""
+        """`applied` belongs to `ledger`.
+
+        `snapshot` is the newest durable one, as passed to `raft`. `version_of_all`: see `Upgrade`.
+        """
         self.raft = raft
         self.ledger = ledger
         self.waiting_calls = 0  # that have no answer yet
@@ -173,7 +176,10 @@ class Replica:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether the next entry needs a history file that cannot be read. Until that is possible, nothing is applied."""
+        """Whether the next entry needs a history file that cannot be read.
+
+        Until that is possible, nothing is applied.
+        """
         return self._unreadable is not None and self._unreadable is self._applier.wanted
 
     @property
@@ -290,8 +296,9 @@ class Replica:
             self._writes.queue(call)
 
     def advance_ticks(self, ticks: int) -> None:
-        """Advance the time by fewer ticks than `ticks_until_due`. Cheaper than stepping `Ticked` for each, with the
-        same result.
+        """Advance the time by fewer ticks than `ticks_until_due`.
+
+        Cheaper than stepping `Ticked` for each, with the same result.
 
         `ready` has nothing new to return afterwards.
         """
@@ -337,7 +344,8 @@ class Replica:
         `ready` may be called again without an event, and the state gets older meanwhile.
 
         Raises:
-          UnknownEntryVersion: this program cannot read the cluster version of a committed entry. The node must stop (K14).
+          UnknownEntryVersion: this program cannot read the cluster version of a committed entry.
+            The node must stop (K14).
         """
         self._now_ns = now_ns
         if self._comparison.diverged is not None:
@@ -448,8 +456,8 @@ class Replica:
         if ready.events:
             self._leadership_transfer.follow(self.raft, self._answer)
         if backlog and not self._gathers:
-            # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It delays only
-            # once, or a stream of writes could delay it forever.
+            # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It
+            # delays only once, or a stream of writes could delay it forever.
             if ready.persist is None or self._must_apply or self.leads:
                 self._apply()
             self._must_apply = bool(backlog)

@@ -58,8 +58,9 @@ def redact_state(reply: Reply) -> Reply:
 
 @attrs.frozen(eq=False)
 class SnapshotDue:
-    """Write the state after the entry at `index` to a snapshot, in the background. The driver answers with
-    `SnapshotSealed` or `SnapshotFailed`; until then there is no other `SnapshotDue`.
+    """Write the state after the entry at `index` to a snapshot, in the background.
+
+    The driver answers with `SnapshotSealed` or `SnapshotFailed`; until then there is no other `SnapshotDue`.
     """
 
     index: LogIndex

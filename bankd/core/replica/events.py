@@ -27,8 +27,10 @@ PeerMessage = Message | DigestNotice | ClockMessage  # all that nodes say to eac
 
 @frozen
 class WriteCall:
-    """A valid command. `raw` is its bytes, already framed for the body of a log entry. `version`: the cluster version under which
-    `command` was decoded from them.
+    """A valid command.
+
+    `raw` is its bytes, already framed for the body of a log entry. `version`: the cluster version under which `command`
+    was decoded from them.
     """
 
     reply_to: ReplyTo
@@ -82,7 +84,10 @@ class ChangeCall:
 
 @frozen
 class UpgradeCall:
-    """Asks the leader to raise the cluster version to the newest one that it reads. The answer comes when that is committed."""
+    """Asks the leader to raise the cluster version to the newest one that it reads.
+
+    The answer comes when that is committed.
+    """
 
     reply_to: ReplyTo
     deadline_ns: int
@@ -91,6 +96,7 @@ class UpgradeCall:
 @frozen
 class SnapshotCall:
     """Asks for a snapshot that covers the index `at_least`, or the index applied when the call arrives if that is 0.
+
     The answer comes when the snapshot is durable.
     """
 
@@ -152,8 +158,10 @@ class PeerEnded:
 
 @frozen
 class RoomForWrites:
-    """Whether there is room for writes. `refusal` is the answer to them if there is none: they do not enter the log,
-    and reads continue (K13). The others: see `Raft.set_takes_commands`.
+    """Whether there is room for writes.
+
+    `refusal` is the answer to them if there is none: they do not enter the log, and reads continue (K13). The others:
+    see `Raft.set_takes_commands`.
     """
 
     refusal: Refusal | None
@@ -163,8 +171,10 @@ class RoomForWrites:
 
 @frozen
 class SnapshotSealed:
-    """The requested snapshot is durable. Two valid snapshots cover the log up to `covered_index`. `filed`: the transfers that are in history
-    files now, and can leave the memory.
+    """The requested snapshot is durable.
+
+    Two valid snapshots cover the log up to `covered_index`. `filed`: the transfers that are in history files now, and
+    can leave the memory.
     """
 
     snapshot: SnapshotRef
@@ -181,7 +191,9 @@ class SnapshotFailed:
 
 @frozen
 class ChunkRead:
-    """The data read for a follower. None: the snapshot cannot be read any more. `lacks_history`: the snapshot is sound, but not a history file that it
+    """The data read for a follower.
+
+    None: the snapshot cannot be read any more. `lacks_history`: the snapshot is sound, but not a history file that it
     lists. Others would list it, too.
     """
 
@@ -207,8 +219,9 @@ class ChunkWritten:
 
 @attrs.frozen(eq=False)
 class SnapshotReceived:
-    """A snapshot from the leader is complete, verified and durable, and `ledger` is its state. The replica takes over
-    the ledger.
+    """A snapshot from the leader is complete, verified and durable, and `ledger` is its state.
+
+    The replica takes over the ledger.
     """
 
     snapshot: SnapshotRef

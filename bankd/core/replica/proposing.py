@@ -66,7 +66,9 @@ class Proposer:
             self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
 
     def _decode_again(self, calls: Sequence[WriteCall], body: bytes) -> Sequence[WriteCall]:
-        """Return the calls as the other nodes read them in this entry: the cluster version was raised while they waited."""
+        """Return the calls as the other nodes read them in this entry: the cluster version was raised while
+        they waited.
+        """
         batch = self._codec.decode(body, self._codec.version_max)
         decoded = zip(calls, batch.commands, strict=True)
         return [attrs.evolve(call, command=command, version=batch.version) for call, command in decoded]

@@ -223,7 +223,7 @@ class Reads:
         return self.answer(read.call, ledger, now_ns)
 
     def answer(self, call: ReadCall, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead:
-        """Answer a read that can be answered from the state of this ledger, or return what it needs from history files."""
+        """Answer a read from the state of this ledger, or return what it needs from history files."""
         if not ledger.applied_index:
             return refusals.no_state()
         age_ms = 0 if isinstance(call.mode, Linearizable) else self.age_ms(now_ns)
@@ -235,8 +235,9 @@ class Reads:
         return ReadDone(answer, ledger.applied_index, age_ms)
 
     def expire(self, now_ns: int) -> list[Waiter]:
-        """Remove and return every call whose deadline has passed. A round in progress continues, to learn the state's
-        age.
+        """Remove and return every call whose deadline has passed.
+
+        A round in progress continues, to learn the state's age.
         """
         return self._take_out(lambda call: call.deadline_ns <= now_ns)
 

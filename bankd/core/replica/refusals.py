@@ -80,7 +80,7 @@ def out_of_memory(nodes: Iterable[NodeId]) -> Refusal:
 
 def history_damaged(node_id: NodeId) -> Refusal:
     """For writes, while an entry before them needs a history file that the leader cannot read."""
-    message = f"{node_id} cannot read a history file that the next write needs, so it takes no writes until another node leads"
+    message = f"{node_id} cannot read a history file that the next write needs, so it takes no writes until another node leads"  # noqa: E501
     return _can_be_repeated(Code.UNAVAILABLE, HISTORY_DAMAGED, message)
 
 
@@ -146,7 +146,7 @@ def leadership_not_moved(message: str, leader_id: NodeId | None) -> Refusal:
 def change_in_progress(now: Configuration) -> Refusal:
     message = "another membership change is in progress"
     if now.voters_outgoing:
-        message += f": the voters change from {_names(now.voters_outgoing)} to {_names(now.voters)} (request the opposite to revert it)"
+        message += f": the voters change from {_names(now.voters_outgoing)} to {_names(now.voters)} (request the opposite to revert it)"  # noqa: E501
     return Refusal(
         Code.FAILED_PRECONDITION, "CHANGE_IN_PROGRESS", message, retryable=True, retry_after_ms=CHANGE_BACKOFF_MS
     )
@@ -183,7 +183,7 @@ def opposite_wanted() -> Refusal:
 
 
 def quorum_would_be_lost(voters: Iterable[NodeId], silent: Iterable[NodeId]) -> Refusal:
-    message = f"the voters would be {_names(voters)}, without a majority while {_names(silent)} cannot be reached: nothing could be written"
+    message = f"the voters would be {_names(voters)}, without a majority while {_names(silent)} cannot be reached: nothing could be written"  # noqa: E501
     return _change_refused("QUORUM_WOULD_BE_LOST", message, silent)
 
 

@@ -10,9 +10,10 @@ bytes at the latest. Two separate counters would do the same, but their snapshot
 closely. The log is kept from the last snapshot but one, and would then be very short.
 
 In a cluster with history files a snapshot costs little more than the accounts. There one is also due
-- after each entry that brings the transfers, or the requests, to a multiple of `rows`, half a file of transfers. Only a snapshot lets rows leave the
-  memory, and at the end of a file it has nearly none of them itself. So memory and the log stay near the size of one file. The one in the middle is
-  for a start, which reads a row from a snapshot faster than it applies it again;
+- after each entry that brings the transfers, or the requests, to a multiple of `rows`, half a file of transfers. Only a
+  snapshot lets rows leave the memory, and at the end of a file it has nearly none of them itself. So memory and the log
+  stay near the size of one file. The one in the middle is for a start, which reads a row from a snapshot faster than it
+  applies it again;
 - after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
 - after the entry that raises the cluster to this version, if it has so many of either already.
 With more than `rows` accounts every second of these is left out, and so on.
@@ -44,7 +45,10 @@ class Counts(NamedTuple):
 
 @attrs.frozen
 class SnapshotPolicy:
-    """A snapshot is due after this many entries, or this many bytes of commands, at the latest. `rows`: in a cluster with history files."""
+    """A snapshot is due after this many entries, or this many bytes of commands, at the latest.
+
+    `rows`: in a cluster with history files.
+    """
 
     entries: int = NEVER
     commands_bytes: int = NEVER
@@ -55,7 +59,10 @@ class SnapshotPolicy:
         return Counts(*[(count // step + 1) * step for count, step in zip(counts, self._steps, strict=True)])
 
     def is_due(self, marks: Counts, counts: Counts, accounts: int) -> bool:
-        """Whether a snapshot is due in a cluster with history files. `marks` are as of before an entry, the others as of after it."""
+        """Whether a snapshot is due in a cluster with history files.
+
+        `marks` are as of before an entry, the others as of after it.
+        """
         steps = [step * (accounts // self.rows + 1) for step in self._steps]
         return any(count // step > (mark - 1) // step for mark, count, step in zip(marks, counts, steps, strict=True))
 

@@ -10,8 +10,8 @@ replaces the second. So a slow disk skips snapshots, but never takes them at oth
 replacements for a damaged newest one, have the state at the time when they start. They do not change when the next one
 is due.
 
-The oldest transfers are in history files when a snapshot is durable, and then leave the memory, in steps (`forget`). The next snapshot is
-written only after that. So while one is written, no transfer that it needs can go.
+The oldest transfers are in history files when a snapshot is durable, and then leave the memory, in steps (`forget`).
+The next snapshot is written only after that. So while one is written, no transfer that it needs can go.
 
 The log is compacted up to where **two** snapshots cover it, in memory as on disk. So a follower that missed less than
 one snapshot's worth of entries finds them in the log, and a damaged newest snapshot does no harm.

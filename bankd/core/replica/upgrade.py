@@ -1,17 +1,18 @@
 """Raise the cluster version: the leader's side of `bankctl cluster upgrade` (see `core.versions`).
 
 The version is raised to the newest one that the leader's program reads. This is refused unless every other member is
-connected and reads it, too: a voter or learner that runs an old program would be excluded by the raise. Each node says what
-it reads in its Hello, so the driver reports it for each connected peer (`PeerConnected`, `PeerUnreachable`).
+connected and reads it, too: a voter or learner that runs an old program would be excluded by the raise. Each node says
+what it reads in its Hello, so the driver reports it for each connected peer (`PeerConnected`, `PeerUnreachable`).
 
-A call is answered when the raise is committed, or soon with a refusal that asks the caller to repeat it (`waiting_calls`). A
-repeated call waits for the same raise, whichever leader began it, and is answered immediately when the cluster has that version.
+A call is answered when the raise is committed, or soon with a refusal that asks the caller to repeat it
+(`waiting_calls`). A repeated call waits for the same raise, whichever leader began it, and is answered immediately when
+the cluster has that version.
 
-In a new cluster, whose log has no command yet, the leader raises the version by itself. So the operator of a new cluster need
-not know of versions. Nothing is lost by it: the cluster can still be begun again with an old program.
+In a new cluster, whose log has no command yet, the leader raises the version by itself. So the operator of a new
+cluster need not know of versions. Nothing is lost by it: the cluster can still be begun again with an old program.
 
-Limits: a node can be started with its old program between the check and the commit. Its peers refuse it then, as after any
-raise.
+Limits: a node can be started with its old program between the check and the commit. Its peers refuse it then, as after
+any raise.
 """
 
 from bankd.core.raft.core import ChangeRefused, Raft
@@ -47,7 +48,10 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         self.answer_each(lambda _, is_due: result or (not_yet if is_due else None), now_ns, answer)
 
     def raise_in_new_cluster(self) -> None:
-        """Raise the version if this node leads, to one that every member reads. The caller has checked that the log has no command."""
+        """Raise the version if this node leads, to one that every member reads.
+
+        The caller has checked that the log has no command.
+        """
         raft = self._raft
         if raft.leads and raft.configuration.version < self._version_max:
             version = self._version_max if self._check_members() is None else self._version_of_all

@@ -1,6 +1,7 @@
 """Calls of operators that wait for the cluster to change: its members, or its version.
 
-A call is answered when the change is done, or after `REPORT_NS` with the progress so far. The caller then asks again, and can show it.
+A call is answered when the change is done, or after `REPORT_NS` with the progress so far.
+The caller then asks again, and can show it.
 """
 
 from collections.abc import Callable
@@ -30,7 +31,10 @@ class WaitingCalls(Generic[C]):
             self.calls.append((min(now_ns + REPORT_NS, call.deadline_ns), call))
 
     def answer_each(self, result_of: Callable[[C, bool], Result | None], now_ns: int, answer: AnswerCall) -> None:
-        """Answer the calls for which `result_of` has a result. It is told whether the answer is due, and then must have one."""
+        """Answer the calls for which `result_of` has a result.
+
+        It is told whether the answer is due, and then must have one.
+        """
         waiting = []
         for until_ns, call in self.calls:
             result = result_of(call, until_ns <= now_ns)

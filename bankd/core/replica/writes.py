@@ -120,7 +120,8 @@ class Writes:
 def split_into_entries(calls: Sequence[WriteCall], bytes_max: int) -> Iterator[Sequence[WriteCall]]:
     """Split calls into batches of at most `bytes_max` raw bytes. A larger call is a batch of its own.
 
-    An opening that follows a transfer begins a new batch, because the list of changes has the openings of an entry first (K21).
+    An opening that follows a transfer begins a new batch, because the list of changes has the openings of an entry
+    first (K21).
     """
     start = size = 0
     for at, call in enumerate(calls):

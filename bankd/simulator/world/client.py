@@ -56,9 +56,10 @@ class Client:
         probe_timeout_ns: int | None = None,
         in_turn: bool = False,
     ) -> None:
-        """With `probe_timeout_ns`, the client checks whether the repaired cluster makes progress (V1). It then waits
-        that long for each answer, never gives up, and loses no messages. With `in_turn`, it tries the nodes in their
-        order instead of at random.
+        """With `probe_timeout_ns`, the client checks whether the repaired cluster makes progress (V1).
+
+        It then waits that long for each answer, never gives up, and loses no messages. With `in_turn`, it tries the
+        nodes in their order instead of at random.
         """
         self.number = number
         self.idle = False  # The client has made all its calls.

@@ -14,8 +14,10 @@ import attrs
 SECTOR: Final = 512  # A sector has this many bytes.
 
 Survives = Callable[[], bool | slice]
-"""Decides what survives a power loss. It is called for each sector that differs from the disk, and then for each
-changed size and name. A slice means that this part of a sector survives; for a size or a name it counts as True.
+"""Decides what survives a power loss.
+
+It is called for each sector that differs from the disk, and then for each changed size and name. A slice means that
+this part of a sector survives; for a size or a name it counts as True.
 """
 
 

@@ -1,5 +1,6 @@
-"""The operators of a simulated cluster. Each asks the leader for one thing, again and again until it is done, as
-`bankctl` does.
+"""The operators of a simulated cluster.
+
+Each asks the leader for one thing, again and again until it is done, as `bankctl` does.
 
 Limits: an operator asks every node that believes it leads. Its requests are neither late nor lost.
 """

@@ -19,8 +19,9 @@ def address_of(node: NodeId) -> str:
 
 
 class Peers:
-    """The peers of one process. `believed_starts` has how often each peer says that this node has started. It outlives
-    the process.
+    """The peers of one process.
+
+    `believed_starts` has how often each peer says that this node has started. It outlives the process.
     """
 
     def __init__(

@@ -32,7 +32,7 @@ at 11s for 20s twin n3
 at 12s for 20s replay
 at 13s forgery n1 n2 slander
 stays-down n4
-"""
+"""  # noqa: E501
 
 
 def test_a_saved_plan_with_every_kind_of_line_comes_back_as_it_was():

@@ -1,13 +1,14 @@
 """List the changes of the bank in log order: accounts that were opened, and transfers that were decided.
 
-A position is a log index and a place in that entry (`ChangePosition`). It follows from the log alone, so it means the same on every node, after
-a restart, a snapshot and an upgrade. The changes after a position stay the same, and new ones come only at the end.
+A position is a log index and a place in that entry (`ChangePosition`). It follows from the log alone, so it means the
+same on every node, after a restart, a snapshot and an upgrade. The changes after a position stay the same, and new ones
+come only at the end.
 
-Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from memory, or their transfers all
-from files.
+Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from
+memory, or their transfers all from files.
 
-In an entry the openings come first. Leaders write no other entries (replica/writes.py). Those of earlier programs did, and the ledger does not record
-whether a transfer of the same entry was decided before them.
+In an entry the openings come first. Leaders write no other entries (replica/writes.py). Those of earlier programs did,
+and the ledger does not record whether a transfer of the same entry was decided before them.
 """
 
 from itertools import chain, repeat
@@ -40,7 +41,10 @@ class Changes:
     _history: History
 
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
-        """Answer a query from the state after `applied_index`. If it needs a `PageWanted`, `filed_page` has the answer."""
+        """Answer a query from the state after `applied_index`.
+
+        If it needs a `PageWanted`, `filed_page` has the answer.
+        """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
             return NotFound()
@@ -61,7 +65,8 @@ class Changes:
         position = Position(applied_index, len(self._transfers), first_row)
         transfers = self._history.page(ListTransfers(query.account, limit=limit, position=position), applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
-        # A page of transfers is full unless it is the last. So no opening gets onto this page that transfers of the next one precede.
+        # A page of transfers is full unless it is the last. So no opening gets onto this page that transfers of the
+        # next one precede.
         found = [self._opening(opened, number) for opened in openings if opened >= first_number]
         found = sorted([*found, *self._decided(transfers)], key=attrgetter("position"))
         if len(found) > limit or transfers.next is not None:
@@ -114,7 +119,10 @@ class Changes:
         return self._accounts.first_opened_at(LogIndex(index + 1)) - self._accounts.first_opened_at(index)
 
     def _first_row_behind(self, index: int) -> int:
-        """Return the first row that was recorded after this log index. It is right if the entry after that has a row in memory."""
+        """Return the first row that was recorded after this log index.
+
+        It is right if the entry after that has a row in memory.
+        """
         row = self._transfers.runs.first_row_behind(LogIndex(index))
         return len(self._transfers) if row is None else row
 

@@ -1,13 +1,13 @@
 """Find recorded transfers, by page.
 
-A page ends when it is full, or when many rows were read that do not match. Then it may be empty, and the next one goes on there. So each page takes
-some milliseconds at most, however many transfers there are.
+A page ends when it is full, or when many rows were read that do not match. Then it may be empty, and the next one goes
+on there. So each page takes some milliseconds at most, however many transfers there are.
 
-All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any node that has applied as
-much as the first one can answer the next page.
+All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any
+node that has applied as much as the first one can answer the next page.
 
-Transfers that have left the memory are read by the driver (`PageWanted`). A page has rows from memory or from files, never from both. So it may be
-short, and the next one begins with the first row in memory, or ends before it.
+Transfers that have left the memory are read by the driver (`PageWanted`). A page has rows from memory or from files,
+never from both. So it may be short, and the next one begins with the first row in memory, or ends before it.
 """
 
 from collections.abc import Iterable, Sequence
@@ -52,7 +52,10 @@ class History:
         self._index.forget(end)
 
     def page(self, query: ListTransfers, applied_index: LogIndex) -> TransfersPage | NotFound | PageWanted:
-        """Answer a query from the state after `applied_index`. If it needs a `PageWanted`, `filed_page` has the answer."""
+        """Answer a query from the state after `applied_index`.
+
+        If it needs a `PageWanted`, `filed_page` has the answer.
+        """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
             return NotFound()
@@ -101,11 +104,12 @@ class History:
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
         """Return the first row that may match and was not on a page before, and the one after the last.
 
-        If the first one can be in a history file, it is row 0, and the driver finds it by its time. The one after the last can be too late in the
-        same way.
+        If the first one can be in a history file, it is row 0, and the driver finds it by its time. The one after the
+        last can be too late in the same way.
         """
         transfers = self._transfers
-        # A client sent the position. It may come from another bank, or from this one before an older backup was restored.
+        # A client sent the position. It may come from another bank, or from this one before an older backup
+        # was restored.
         begin, end = transfers.first_row_at(query.since_ns), min(position.rows, len(transfers))
         if begin == transfers.first_row:
             begin = 0
@@ -122,7 +126,8 @@ class History:
     def _select(
         self, query: ListTransfers, number: int | None, begin: int, end: int
     ) -> tuple[Sequence[int], int | None, int]:
-        """Return the rows of the page in their order, where the next one begins (None: there is none), and how many rows were read.
+        """Return the rows of the page in their order, where the next one begins (None:
+        there is none), and how many rows were read.
 
         A row whose texts were compared counts as many, because it takes as long.
         """

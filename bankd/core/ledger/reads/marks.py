@@ -2,16 +2,17 @@
 
 A position alone is a log index, and every bank has those. So it comes with a `Mark`, which says two things:
 
-- Which bank it is from: a hash of the id, log index and time of the bank's first account. The cluster's id would not do,
-  because a restore changes it, and a cluster that is set up again with the same members gets the same one.
-- A time that no change before the position is younger than. Two clusters that were restored from backups of one bank have
-  the same first account, and may use the same log indexes. If this ledger has a younger change before the position, the
-  reader has never seen that change, and would skip it.
+- Which bank it is from: a hash of the id, log index and time of the bank's first account. The cluster's id would not
+  do, because a restore changes it, and a cluster that is set up again with the same members gets the same one.
+- A time that no change before the position is younger than. Two clusters that were restored from backups of one bank
+  have the same first account, and may use the same log indexes. If this ledger has a younger change before the
+  position, the reader has never seen that change, and would skip it.
 
-Both follow from the recorded state, so they are the same on every node. A position from before a restore still fits if its
-change was lost: all changes before it that are left are older.
+Both follow from the recorded state, so they are the same on every node. A position from before a restore still fits if
+its change was lost: all changes before it that are left are older.
 
-Limits: a bank without accounts cannot be told from another one. The times of transfers in history files are not compared.
+Limits: a bank without accounts cannot be told from another one. The times of transfers in history files are
+not compared.
 """
 
 from hashlib import blake2b

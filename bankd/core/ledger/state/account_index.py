@@ -1,12 +1,15 @@
 """The index by account: in which transfers an account took part, and what it held after each.
 
-It covers the transfers in memory; history files have a table of their own. Most nodes never need it, so it is made when the first question comes, and later questions bring it up to date. That takes 1 to 5 s
-for a million transfers, so it is done in steps (`catch_up`), between which a node does its other work.
+It covers the transfers in memory; history files have a table of their own. Most nodes never need it, so it is made when
+the first question comes, and later questions bring it up to date. That takes 1 to 5 s for a million transfers, so it is
+done in steps (`catch_up`), between which a node does its other work.
 
 Invariants
-- The rows in memory before `rows` are indexed, each under both accounts. `@opening` stands for accounts that did not exist then, and is not asked for.
+- The rows in memory before `rows` are indexed, each under both accounts. `@opening` stands for accounts that did not
+  exist then, and is not asked for.
 - `_first` has the place of an account's first row in memory, if that is not 0. The rows before it are forgotten.
-- `_stored` has the balance of an account before its rows 0, 64, 128 and so on in memory, if it has so many and was asked for. All other balances follow.
+- `_stored` has the balance of an account before its rows 0, 64, 128 and so on in memory, if it has so many and was
+  asked for. All other balances follow.
 
 Limits: 8 MB for a million transfers, and 0.1 KB for each account that took part in one.
 """

@@ -32,7 +32,10 @@ IDS_READ_MAX: Final = 5_000  # for a page of a past moment, which skips the acco
 
 @attrs.define(eq=False)
 class Accounts:
-    """Owns the account columns. `apply_transfers.py` changes balances directly, nothing else is changed from outside."""
+    """Owns the account columns.
+
+    `apply_transfers.py` changes balances directly, nothing else is changed from outside.
+    """
 
     numbers: dict[AccountId, int] = attrs.field(factory=lambda: {OPENING_ACCOUNT: OPENING_NUMBER})
     ids: list[AccountId] = attrs.field(factory=lambda: [OPENING_ACCOUNT])
@@ -59,7 +62,10 @@ class Accounts:
         self._created_times.append(time_ns)
 
     def rows(self, begin: int, end: int, balances: list[int]) -> AccountRows:
-        """Return the rows `begin` to `end` of a frozen state: account `begin + 1` is the first. `balances` is a copy of that column."""
+        """Return the rows `begin` to `end` of a frozen state: account `begin + 1` is the first.
+
+        `balances` is a copy of that column.
+        """
         numbers = slice(begin + 1, end + 1)
         return AccountRows(
             ids=self.ids[numbers],
@@ -96,7 +102,9 @@ class Accounts:
         return self._created_indexes[number], self._created_times[number]
 
     def first_opened_at(self, index: int) -> int:
-        """Return the number of the first account that was opened at this log index or later, or that of the next one to be opened."""
+        """Return the number of the first account that was opened at this log index or later, or that of the next one to
+        be opened.
+        """
         return bisect_left(self._created_indexes, index)
 
     def as_opened(self, number: int) -> AccountRecord:
@@ -122,7 +130,10 @@ class Accounts:
         return self._sorted_ids.catch_up()
 
     def page(self, after: str, limit: int, *, system: bool) -> tuple[tuple[AccountRecord, ...], bool]:
-        """Return the accounts that follow `after` in byte order, and whether more follow. `limit` is cut to 1 to 1,000."""
+        """Return the accounts that follow `after` in byte order, and whether more follow.
+
+        `limit` is cut to 1 to 1,000.
+        """
         numbers, next_after = self.find_page(after, limit, system=system, count=len(self.ids))
         return tuple([self.record(number, self.balances[number]) for number in numbers]), bool(next_after)
 

@@ -1,9 +1,11 @@
 """Which log entry recorded which transfers.
 
-A run is a range of rows with the same log index and timestamp. An entry that opens accounts between its transfers has several runs.
+A run is a range of rows with the same log index and timestamp. An entry that opens accounts between its transfers has
+several runs.
 
-Invariant: the columns are equally long and ascend. The first run is that of the bank's first transfer, or at least as old as the first one of the
-entry that recorded the last row in history files. So the place of a row in its entry is known if that entry has a row in memory.
+Invariant: the columns are equally long and ascend. The first run is that of the bank's first transfer, or at least as
+old as the first one of the entry that recorded the last row in history files. So the place of a row in its entry is
+known if that entry has a row in memory.
 """
 
 from array import array
@@ -46,7 +48,10 @@ class EntryRuns:
         return self._first_rows[bisect_left(self._indexes, self.moment(row)[0])]
 
     def rows(self, begin: int, end: int, limit: int) -> tuple[EntryRows, int]:
-        """Return the runs of these rows, at most `limit`, and the first row behind them. A run that began earlier begins with row `begin`."""
+        """Return the runs of these rows, at most `limit`, and the first row behind them.
+
+        A run that began earlier begins with row `begin`.
+        """
         first = bisect_right(self._first_rows, begin) - 1
         behind = min(bisect_left(self._first_rows, end), first + limit)
         runs = slice(first, behind)
@@ -67,7 +72,9 @@ class EntryRuns:
         return self._first_rows[run] if run < len(self._first_rows) else None
 
     def forget(self, end: int) -> None:
-        """Forget the entries before the one that recorded row `end - 1`, if they are at least half of all: the others must move."""
+        """Forget the entries before the one that recorded row `end - 1`, if they are at least half of all:
+        the others must move.
+        """
         forgotten = bisect_left(self._indexes, self.moment(end - 1)[0])
         if 2 * forgotten >= len(self._first_rows):
             for column in (self._first_rows, self._indexes, self._times):

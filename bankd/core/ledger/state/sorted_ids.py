@@ -1,15 +1,17 @@
 """The ids of all accounts in order, for pages of accounts.
 
-Most nodes never list accounts, so openings do not sort. The ids since the last page are sorted when the next page is asked for, in steps
-(`catch_up`), between which a node does its other work.
+Most nodes never list accounts, so openings do not sort. The ids since the last page are sorted when the next page is
+asked for, in steps (`catch_up`), between which a node does its other work.
 
-The ids are in several sorted lists, called *runs*. A page merges the runs from where it begins, as far as it needs them. New ids become a
-run, which absorbs the previous ones until it is smaller than the one before it. A run of RUN_IDS_MAX never changes, so no step takes longer
-than sorting that many ids, most of which are in order.
+The ids are in several sorted lists, called *runs*. A page merges the runs from where it begins, as far as it needs
+them. New ids become a run, which absorbs the previous ones until it is smaller than the one before it. A run of
+RUN_IDS_MAX never changes, so no step takes longer than sorting that many ids, most of which are in order.
 
-Invariant: the runs have the first `count` ids, each once. The run before a shorter one is longer than it, or has RUN_IDS_MAX ids or more.
+Invariant: the runs have the first `count` ids, each once. The run before a shorter one is longer than it, or has
+RUN_IDS_MAX ids or more.
 
-Limits: 8 bytes for each account. With a million accounts the first page after a start takes 0.4 s in all, in steps of 3 ms or less.
+Limits: 8 bytes for each account. With a million accounts the first page after a start takes 0.4 s in all, in steps of
+3 ms or less.
 """
 
 from bisect import bisect_right

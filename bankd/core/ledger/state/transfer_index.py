@@ -1,14 +1,14 @@
 """The index of the recorded transfers in memory: from an id to its row, and from a row to its id.
 
 The row of each id is in one of 64 dicts, because a single one would stop the node when it grows. CPython copies a dict
-that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: longer than an election timeout, and on every
-node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on the process (PYTHONHASHSEED), but
-no answer depends on the choice.
+that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: longer than an election timeout, and on
+every node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on the process
+(PYTHONHASHSEED), but no answer depends on the choice.
 
 The ids by row are a list, so that a snapshot can copy a range of them.
 
-Invariant: the first id since the bank began has row 0, the next new one row 1, and so on. `ids[row - base]` is the id of a row. The ids
-before `first` are forgotten: history files have them.
+Invariant: the first id since the bank began has row 0, the next new one row 1, and so on. `ids[row - base]` is the id
+of a row. The ids before `first` are forgotten: history files have them.
 """
 
 from collections.abc import Sequence
@@ -71,7 +71,9 @@ class TransferIndex:
             self._shards[hash(tx_id) & _SHARD_MASK][tx_id] = row
 
     def forget(self, end: int) -> int:
-        """Forget the ids before row `end`. Return how many values must leave the front of each column: none, or at least half of them.
+        """Forget the ids before row `end`.
+
+        Return how many values must leave the front of each column: none, or at least half of them.
 
         Otherwise each step would move all that follow.
         """

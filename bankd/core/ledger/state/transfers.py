@@ -120,9 +120,8 @@ class Transfers:
         rows = slice(begin - base, end - base)
         statuses = self._statuses[rows]
         changes = self.changes
-        changes.frombytes(
-            bytes(changes.itemsize * (len(self._account_ids) - len(changes)))
-        )  # there may be a million new ones
+        # There may be a million new ones.
+        changes.frombytes(bytes(changes.itemsize * (len(self._account_ids) - len(changes))))
         moved = zip(self._sources[rows], self._targets[rows], self._amounts[rows], statuses, strict=True)
         for source, target, amount, status in moved:
             if status == _OK:

@@ -172,8 +172,10 @@ def hung_disks(draw: Draw) -> Iterator[Fault]:
 
 
 def turmoil(draw: Draw) -> Iterator[Fault]:
-    """One node after the other is isolated or loses power, sometimes all of them. So leaders change before their logs
-    are equal again (paper 5.4.2, figure 8). Each fault lasts about as long as an election.
+    """One node after the other is isolated or loses power, sometimes all of them.
+
+    So leaders change before their logs are equal again (paper 5.4.2, figure 8). Each fault lasts about as long as
+    an election.
     """
     stream, timeout_ns = draw.stream, draw.timeout_ns
     at_ns = stream.below(draw.safety_ns)

@@ -1,7 +1,7 @@
 """Draw the plan of a gossip cluster from a seed: every run gets its own mix of faults (see `world/draw/plan.py`).
 
-Most clusters are small, because most faults need only three members. Some have 50 members, a few have 200 and little time.
-The product promises to survive everything that is drawn.
+Most clusters are small, because most faults need only three members. Some have 50 members, a few have 200 and little
+time. The product promises to survive everything that is drawn.
 
 Each kind of fault has a random stream that is named after its function: a function with another name draws other runs.
 """
@@ -156,8 +156,8 @@ def forgeries(draw: Draw) -> Iterator[Fault]:
 
 
 KINDS: Final[tuple[Callable[[Draw], Iterator[Fault]], ...]] = (
-    splits, long_splits, broken_links, storms, crashes, late_starts, mass_restarts, wipes, leaves, changes, pauses, naps, sleepers,
-    busy_loops, twins, replays, forgeries,
+    splits, long_splits, broken_links, storms, crashes, late_starts, mass_restarts, wipes, leaves, changes, pauses,
+    naps, sleepers, busy_loops, twins, replays, forgeries,
 )  # fmt: skip
 
 

@@ -2,8 +2,8 @@
 
 All faults end with the safety phase, except the absence of members that stay down.
 
-A forged message arrives under the name of a member that runs. All kinds except slander can be distinguished from honest messages,
-and must change nothing.
+A forged message arrives under the name of a member that runs. All kinds except slander can be distinguished from honest
+messages, and must change nothing.
 """
 
 from collections.abc import Mapping

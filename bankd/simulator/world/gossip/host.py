@@ -1,7 +1,8 @@
 """One simulated machine and its process, which drives a `Mesh` as a node does.
 
 In a turn the process steps all messages that wait, lets time pass if something is due, and then sends what the mesh
-returns. After a pause the order of the first two is drawn: an operating system promises none between sockets and timers.
+returns. After a pause the order of the first two is drawn: an operating system promises none between sockets
+and timers.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,13 +1,13 @@
 """Judge what gossip members believe about each other (G1).
 
-After each turn that changed something, and once in a period, `GossipJudge` compares the beliefs of a member with the facts
-and with its earlier beliefs:
+After each turn that changed something, and once in a period, `GossipJudge` compares the beliefs of a member with the
+facts and with its earlier beliefs:
 
 - No member is known at an incarnation that it never had, or as having left when it did not leave.
-- For one directory id the incarnation never falls, and a member that is dead or has left returns only with a higher one.
-  (Incarnation 0 is none yet: the member asks whether its name is free.)
-- A member that runs without disturbance for `GossipLimits.quiet_ns` is not marked dead by members on its side of a split,
-  whatever faults the others have.
+- For one directory id the incarnation never falls, and a member that is dead or has left returns only with a higher
+  one. (Incarnation 0 is none yet: the member asks whether its name is free.)
+- A member that runs without disturbance for `GossipLimits.quiet_ns` is not marked dead by members on its side of a
+  split, whatever faults the others have.
 - No other node takes its name.
 
 At the end `disagreements` compares all members with the facts.
@@ -197,9 +197,8 @@ class GossipJudge(Watcher):
             or self._is_lossy
             or not self._is_well(now_ns, node)
             or self._are_split(now_ns, host.name, node)
-            or (
-                before is None and self._splits_have_effects(now_ns)
-            )  # a new member learns what the other half believes
+            # A new member learns what the other half believes.
+            or (before is None and self._splits_have_effects(now_ns))
         ):
             return ""
         runs_with = self._hosts[node].directory_id

@@ -1,9 +1,10 @@
 """What a run does to a gossip cluster, as data: its members, how they gossip, the network, and the times of all faults.
 
-It is drawn, saved, carried out and shrunk like the plan of a cluster of replicas (`bankd/simulator/world/plans/plan.py`).
+It is drawn, saved, carried out and shrunk like the plan of a cluster of replicas
+(`bankd/simulator/world/plans/plan.py`).
 
-The first `seeds` members are in the configuration of every member. A member starts there, and the halves of a split cluster
-find each other there. So seeds keep their addresses, and at least one of them runs at the end.
+The first `seeds` members are in the configuration of every member. A member starts there, and the halves of a split
+cluster find each other there. So seeds keep their addresses, and at least one of them runs at the end.
 """
 
 from enum import Enum, unique
@@ -19,7 +20,10 @@ from bankd.types import NodeId
 
 @attrs.frozen
 class Odds:
-    """The properties of every link. The typical delay of a link is drawn once; a message takes up to ten times as long."""
+    """The properties of every link.
+
+    The typical delay of a link is drawn once; a message takes up to ten times as long.
+    """
 
     delay_ns_min: int = 100_000
     delay_ns_max: int = 5_000_000

@@ -74,7 +74,7 @@ def _nodes(plan: Plan) -> Iterator[str]:
         yield f"nodes: 1 to {NODES_MAX} different ones, not {len(plan.nodes)}"
     for node in plan.nodes:
         if len(node) > NAME_CHARACTERS_MAX or not node.isprintable():
-            yield f"nodes: a printable name of {NAME_CHARACTERS_MAX} characters at most, not {node[:NAME_CHARACTERS_MAX]!a}"
+            yield f"nodes: a printable name of {NAME_CHARACTERS_MAX} characters at most, not {node[:NAME_CHARACTERS_MAX]!a}"  # noqa: E501
     if not plan.founders:
         yield "joining: not all nodes, because there must be a cluster to join"
     elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):  # A majority must run at the end (V1).

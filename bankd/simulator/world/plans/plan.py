@@ -238,8 +238,8 @@ class ReplaceNode(OperatorRequest):
 
 MemberChange = AddNode | RemoveNode | ReplaceNode
 Fault = (
-    Partition | Clog | Storm | Crash | Freeze | LeadershipTransfer | ClockJump | SlowDisk | HungDisk | FullDisk | FailingDisk
-    | Rot | OlderCopy | Wipe | Upgrade | Downgrade | RaiseVersion | AddNode | RemoveNode | ReplaceNode
+    Partition | Clog | Storm | Crash | Freeze | LeadershipTransfer | ClockJump | SlowDisk | HungDisk | FullDisk
+    | FailingDisk | Rot | OlderCopy | Wipe | Upgrade | Downgrade | RaiseVersion | AddNode | RemoveNode | ReplaceNode
 )  # fmt: skip
 
 
@@ -285,8 +285,9 @@ class Operation:
 
 @attrs.frozen
 class Plan:
-    """One run. Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress
-    (V1).
+    """One run.
+
+    Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress (V1).
 
     `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run
     the new program from the beginning, the others the old one, which reads only the first cluster version

@@ -63,7 +63,7 @@ at 22s for 100ms downgrade n1
 at 23s for 10s raise-version
 at 24s client 1 move tx-20 a1 a2 3 memo=rent reference=7 tx-21 a2 a1 4 reverses=tx-20
 stays-down n3
-"""
+"""  # noqa: E501
 
 
 def test_a_saved_plan_with_every_kind_of_line_comes_back_as_it_was() -> None:
