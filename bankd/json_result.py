@@ -17,6 +17,8 @@ _Class = TypeVar("_Class", bound=type)
 def json_result(cls: _Class) -> _Class:
     """Add the methods that let a web handler return an instance as it is. A class keeps its own `to_dict`.
 
+    A value class also loads the pickles of older versions, whose missing fields get their defaults.
+
     This is a decorator because the base classes of a public class are part of the released interface.
     """
     methods: dict[str, object] = {
@@ -27,9 +29,16 @@ def json_result(cls: _Class) -> _Class:
         "__get_pydantic_core_schema__": classmethod(_core_schema),
         "__get_pydantic_json_schema__": classmethod(_json_schema),
     }
+    if attrs.has(cls):
+        methods["__setstate__"] = _set_state
     for name, method in methods.items():
         setattr(cls, name, method)
     return cls
+
+
+def _set_state(self: Any, state: dict[str, Any]) -> None:
+    for field in attrs.fields(type(self)):
+        object.__setattr__(self, field.name, state.get(field.name, field.default))
 
 
 def _core_schema(cls: type, _source: object, _handler: object) -> dict[str, Any]:

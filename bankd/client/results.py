@@ -9,7 +9,7 @@ A FastAPI route can return a result as it is, and answers in the same shape (ban
 """
 
 import time
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 
@@ -17,8 +17,6 @@ from bankd.core.columns import values_of
 from bankd.errors import BankError, TransferRefused
 from bankd.json_result import Json, json_result
 from bankd.types import AtLeast, Bounded, ReadMode, Stale, TransferStatus
-
-_Class = TypeVar("_Class", bound=type)
 
 
 def rfc3339(time_ns: int) -> str:
@@ -42,23 +40,12 @@ def _known(fields: Json) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _result(cls: _Class) -> _Class:
-    """Let a web handler return the class, and let it load older pickles, whose missing fields get their defaults."""
-
-    def set_state(self: Any, state: dict[str, Any]) -> None:
-        for field in attrs.fields(type(self)):
-            object.__setattr__(self, field.name, state.get(field.name, field.default))
-
-    cls.__setstate__ = set_state  # type: ignore[attr-defined]
-    return json_result(cls)
-
-
 def _beyond_status(error: BankError | None) -> str | None:
     """Return what is compared of a transfer's error. A recorded refusal says no more than the status does."""
     return None if error is None or isinstance(error, TransferRefused) else error.reason
 
 
-@_result
+@json_result
 @attrs.frozen
 class Account:
     """An account as of the log index `index`.
@@ -93,7 +80,7 @@ class Account:
         )
 
 
-@_result
+@json_result
 @attrs.frozen
 class Balance:
     """The balance of an account as of the log index `index`.
@@ -125,7 +112,7 @@ class Balance:
         )
 
 
-@_result
+@json_result
 @attrs.frozen
 class Transfer:
     """A transfer and its outcome.
@@ -209,7 +196,7 @@ def new_transfer(*fields: Any, **named: Any) -> Transfer:
     return transfer
 
 
-@_result
+@json_result
 @attrs.frozen
 class Change:
     """One change of the bank: an account that was opened, or a transfer that was decided, even if it was refused.
@@ -244,7 +231,7 @@ class Change:
         )
 
 
-@_result
+@json_result
 @attrs.frozen
 class TransferRequest:
     """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry."""
@@ -258,7 +245,7 @@ class TransferRequest:
     reverses: str = ""  # the id of the transfer that this one pays back; its target is our `source`
 
 
-@_result
+@json_result
 @attrs.frozen
 class AccountsPage:
     """A page of accounts, in byte order of their ids.
@@ -280,7 +267,7 @@ class AccountsPage:
         return _known({**page, "next_after": self.next_after or None})
 
 
-@_result
+@json_result
 @attrs.frozen
 class TransfersPage:
     """A page of recorded transfers, as of the log index `index`.
@@ -310,7 +297,7 @@ class TransfersPage:
         )
 
 
-@_result
+@json_result
 @attrs.frozen
 class ChangesPage:
     """A page of changes, in log order.

@@ -24,7 +24,7 @@ from bankd.client import (
 )
 from bankd.client.results import new_transfer
 from bankd.errors import Code, InsufficientFunds, Refusal
-from bankd.status import DigestReport
+from bankd.status import ClockStatus, DigestReport
 from bankd.types import LINEARIZABLE, LogIndex, TransferStatus
 
 TIME_NS = 1_700_000_000_000_000_001
@@ -164,3 +164,9 @@ def test_pickle_that_a_released_version_wrote_is_a_whole_result(version):
     loaded = pickle.loads(base64.b64decode(PICKLES[version]))
     expected = [Transfer("t1", "a", "b", 5, TransferStatus.COMMITTED_OK, 9, 70), Account("a", 1, 2, 3, 4, 9)]
     assert list(map(repr, loaded)) == list(map(repr, expected))
+
+
+def test_status_in_the_pickle_of_an_older_version_gets_the_defaults_of_newer_fields():
+    status = ClockStatus.__new__(ClockStatus)
+    status.__setstate__({"verdict": "agrees"})
+    assert status == ClockStatus("agrees")
