@@ -29,7 +29,7 @@ LOGGERS: Final = {
     "bankd.http": "pages server",
     "bankd.node": "acceptor access audit calls clock_watch dashboard encryption gossip_sender gossiper "
     "history_repair joining links logging_setup node pages progress readiness serve "
-    "supply_watch tasks watched_files",
+    "supply_watch watched_files",
     "bankd.tracing": "gateway",
 }
 COLORS: Final = {logging.WARNING: "33", logging.ERROR: "1;31", logging.CRITICAL: "1;31"}  # SGR codes
