@@ -183,12 +183,9 @@ def encode_read_mode(mode: ReadMode) -> bank_pb2.ReadOptions:
 
 
 def encode_get_balance(account: str, mode: ReadMode) -> bytes:
-    request = bank_pb2.GetBalanceRequest()  # keyword arguments would be slower
-    request.account.id = account
-    request.read.SetInParent()
-    if not isinstance(mode, Linearizable):
-        request.read.MergeFrom(encode_read_mode(mode))
-    return request.SerializeToString()
+    return bank_pb2.GetBalanceRequest(
+        account=bank_pb2.AccountId(id=account), read=encode_read_mode(mode)
+    ).SerializeToString()
 
 
 def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int]:

@@ -48,7 +48,7 @@ from bankd.status import (
 )
 from bankd.types import (
     BATCH_TRANSFERS_MAX,
-    ID_BYTES_MAX,
+    LINEARIZABLE,
     REVERSALS_MAX,
     AccountId,
     LogIndex,
@@ -59,6 +59,7 @@ from bankd.types import (
 )
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import REQUEST_BYTES_MAX
+from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
 from bankd.wire.hello import PROGRAM_TOO_OLD, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
@@ -101,14 +102,19 @@ def get_account(account: str, mode: ReadMode) -> Call[Account]:
 
 
 def get_balance(account: str, mode: ReadMode) -> Call[Balance]:
-    if not (type(account) is str and 0 < len(account) <= ID_BYTES_MAX and account.isascii() and account.isprintable()):
+    if type(account) is str and 0 < len(account) <= SHORT_BYTES_MAX and account.isascii() and account.isprintable():
+        if mode is LINEARIZABLE:  # nearly always
+            return Call(Method.GET_BALANCE, encode_latest_balance(account), partial(_decode_balance, account, mode))
+    else:
         account = text("account", account)
         _raise_if(validate_account_id(account, system_allowed=True))
     return Call(Method.GET_BALANCE, codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode))
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
-    return Balance(account, *codec.decode_get_balance(body), mode)
+    latest = decode_latest_balance(body)
+    balance, index, age_ms = codec.decode_get_balance(body) if latest is None else (*latest, 0)
+    return Balance(account, balance, index, age_ms, mode)
 
 
 def list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> Call[AccountsPage]:

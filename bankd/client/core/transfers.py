@@ -23,7 +23,6 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, Code, InvalidArgument, OutcomeUnknown, Refusal
 from bankd.types import (
     BALANCE_MAX,
-    ID_BYTES_MAX,
     REVERSALS_MAX,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
@@ -32,6 +31,7 @@ from bankd.types import (
     TransferStatus,
 )
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers, without_repeats
+from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
 from bankd.wire.hello import COLUMN_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
@@ -197,7 +197,7 @@ async def send_batches(sender: Sender, batches: Iterable[TransferBatch], limits_
 def lone_call(row: TransferRow) -> Call[list[Transfer]] | None:
     """Return the call of an ordinary transfer that travels alone, or None if it is invalid or unusual.
 
-    A batch of one row has the same bytes and the same result, but takes more processor time.
+    A batch of one row has the same bytes and the same result, but takes more processor time (wire/frequent_calls.py).
     """
     tx_id, source, target, amount = row.idempotency_key, row.source, row.target, row.amount
     ids = f"{tx_id}{source}{target}"
@@ -209,21 +209,22 @@ def lone_call(row: TransferRow) -> Call[list[Transfer]] | None:
         and source != target
         and source[0] != SYSTEM_PREFIX != target[0]
         and 0 < amount <= BALANCE_MAX
-        and len(ids) <= ID_BYTES_MAX
+        and len(ids) <= SHORT_BYTES_MAX
         and ids.isascii()
         and ids.isprintable()
     ):
-        body = encode_submit_transfers((tx_id,), (source,), (target,), (amount,))
+        body = encode_lone_transfer(tx_id, source, target, amount)
         again = partial(_decode_again, row)
         return Call(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, row), write=True, decode_again=again)
     return None
 
 
 def _decode_lone(row: TransferRow, body: bytes) -> list[Transfer]:
-    done = decode_submit_transfers(body, 1)
-    if done.details or done.outcomes[0] != _OK:
-        return batch_of([row]).read(done)
-    return [new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, done.index, done.time_ns)]
+    committed = decode_committed(body)
+    if committed is None:
+        return batch_of([row]).decode(body)
+    index, time_ns = committed
+    return [new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns)]
 
 
 def _decode_again(row: TransferRow, body: bytes) -> list[Transfer]:

@@ -1,0 +1,84 @@
+"""Encode the two most frequent calls by hand, and decode their usual answers: one transfer, and a linearizable balance.
+
+The classes of protobuf make and read the same bytes. But a program that makes one call at a time finds the processor's
+caches cold after each wait, and then pays for the amount of code that it runs through. This module saves about a tenth
+of such a client's processor time. The decoders return None for any other answer, and leave it to protobuf.
+"""
+
+from typing import Final
+
+from bankd.pb.bank_pb2 import AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
+from bankd.pb.ledger_pb2 import SubmitTransfersRequest, SubmitTransfersResponse
+from bankd.types import TransferStatus
+from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, varint, varint_tag
+
+SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
+_VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
+
+# A tag, a length and the content for each field. A packed column of one number is written like a text.
+_TRANSFER: Final = b"%c%b".join(
+    [
+        bytes_tag(SubmitTransfersRequest.CLIENT_TX_IDS_FIELD_NUMBER),
+        bytes_tag(SubmitTransfersRequest.SOURCES_FIELD_NUMBER),
+        bytes_tag(SubmitTransfersRequest.TARGETS_FIELD_NUMBER),
+        bytes_tag(SubmitTransfersRequest.AMOUNTS_FIELD_NUMBER),
+        b"",
+    ]
+)
+_INDEX: Final = varint_tag(SubmitTransfersResponse.INDEX_FIELD_NUMBER)
+_TIME: Final = fixed64_tag(SubmitTransfersResponse.TIME_NS_FIELD_NUMBER)
+_COMMITTED: Final = bytes_field(
+    bytes_tag(SubmitTransfersResponse.OUTCOMES_FIELD_NUMBER), bytes([TransferStatus.COMMITTED_OK])
+)
+
+_BALANCE_OF: Final = b"%b%%c%b%%c%%b%b" % (
+    bytes_tag(GetBalanceRequest.ACCOUNT_FIELD_NUMBER),
+    bytes_tag(AccountId.ID_FIELD_NUMBER),
+    bytes_field(bytes_tag(GetBalanceRequest.READ_FIELD_NUMBER), ReadOptions().SerializeToString()),  # linearizable
+)
+_BALANCE: Final = varint_tag(GetBalanceResponse.BALANCE_FIELD_NUMBER)
+_READ_INDEX: Final = varint_tag(GetBalanceResponse.INDEX_FIELD_NUMBER)
+
+
+def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int) -> bytes:
+    """Return the request for one transfer. Each id has at most SHORT_BYTES_MAX bytes, and the amount is positive."""
+    ids, sources, targets, amounts = tx_id.encode(), source.encode(), target.encode(), varint(amount)
+    return _TRANSFER % (len(ids), ids, len(sources), sources, len(targets), targets, len(amounts), amounts)
+
+
+def decode_committed(body: bytes) -> tuple[int, int] | None:
+    """Return the index and the time of the entry in which the transfer took effect."""
+    if not body.startswith(_INDEX):
+        return None
+    index, end = _read_varint(body, 1)
+    time = end + 1
+    if not end or body[end:time] != _TIME or body[time + 8 :] != _COMMITTED:
+        return None
+    return index, int.from_bytes(body[time : time + 8], "little")
+
+
+def encode_latest_balance(account: str) -> bytes:
+    """Return the request for a linearizable balance. The account has at most SHORT_BYTES_MAX bytes."""
+    name = account.encode()
+    return _BALANCE_OF % (len(name) + 2, len(name), name)
+
+
+def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
+    """Return the balance, and the log index that it reflects."""
+    if not body.startswith(_BALANCE):
+        return None
+    balance, end = _read_varint(body, 1)
+    if not end or body[end : end + 1] != _READ_INDEX:
+        return None
+    index, end = _read_varint(body, end + 1)
+    return (balance, index) if end == len(body) else None
+
+
+def _read_varint(body: bytes, start: int) -> tuple[int, int]:
+    """Return a number and where it ends, or (0, 0) if it is cut off or has too many bytes."""
+    number = 0
+    for place, byte in enumerate(body[start : start + _VARINT_BYTES_MAX]):
+        number |= (byte & 0x7F) << 7 * place
+        if byte < 0x80:
+            return number, start + place + 1
+    return 0, 0
