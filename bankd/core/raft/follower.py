@@ -81,7 +81,8 @@ def handle_heartbeat(state: State, message: HeartbeatRequest) -> None:
     else:
         state.outbox.events.append(AcknowledgedEntriesLost(message.sender, message.commit_index))
     if message.read_round != state.read_round:
-        state.read_round, state.read_round_tick = message.read_round, state.now_tick
+        state.read_round = message.read_round
+        state.count_read_round()
     state.send(
         HeartbeatResponse(
             message.sender, state.node_id, state.term, message.read_round, state.refilling, state.applies_backlog

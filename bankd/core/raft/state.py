@@ -86,6 +86,7 @@ class State:
     election_timeout_ticks: int = 0  # drawn again with every change of role
     read_round: int = 0  # the newest one in a leader's heartbeat
     read_round_tick: int = -(2**62)  # when it was new, or this node forwarded a read; long ago: never
+    read_rounds_in_row: int = 0  # up to that one, each within a heartbeat of the one before
     quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
     writes: DiskWrites = attrs.field(factory=DiskWrites)
     outbox: Outbox = attrs.field(factory=Outbox)
@@ -152,6 +153,11 @@ class State:
         self.election_timeout_ticks = self._draw_election_timeout()
         if changed:  # not when a pre-candidate only tries again
             self.outbox.events.append(RoleChanged(role, term, leader_id, self.log.last_index, reason))
+
+    def count_read_round(self) -> None:
+        """Note that a leader has sent a new round to confirm, or that this node has forwarded a read."""
+        is_in_row = self.now_tick - self.read_round_tick <= self.options.heartbeat_ticks
+        self.read_round_tick, self.read_rounds_in_row = self.now_tick, self.read_rounds_in_row * is_in_row + 1
 
     def hurry_election(self) -> None:
         """Campaign after a short random wait, which makes it unlikely that another node campaigns at the same time.

@@ -132,11 +132,13 @@ class RaftStatus:
 
     @property
     def confirms_reads(self) -> bool:
-        """Whether reads have recently waited for this node.
+        """Whether one read after another has recently waited for this node, to be confirmed or forwarded.
 
-        They have if a leader sent it a round to confirm, or if it forwarded a read itself.
+        A few do not count: each member starts a round once a second, only to learn the age of its state.
         """
-        return self._state.now_tick - self._state.read_round_tick <= self._state.options.heartbeat_ticks
+        state = self._state
+        is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks
+        return is_recent and state.read_rounds_in_row > len(state.addresses) + 1
 
     @property
     def progress(self) -> dict[NodeId, ProgressView]:

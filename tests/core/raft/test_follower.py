@@ -185,11 +185,16 @@ def test_follower_knows_whether_reads_wait_for_it():
     raft = node()
     raft.step(heartbeat(N2, 1))
     assert not raft.confirms_reads
-    raft.step(heartbeat(N2, 1, read_round=1))
+    for read_round in range(1, 5):
+        raft.step(heartbeat(N2, 1, read_round=read_round))
+    assert not raft.confirms_reads, "three members cause so many by asking for their age"
+    raft.step(heartbeat(N2, 1, read_round=5))
     assert raft.confirms_reads
     for _ in range(QUIET.heartbeat_ticks + 1):
         tick(raft, 1)
-        raft.step(heartbeat(N2, 1, read_round=1))  # regular ones repeat the newest round
+        raft.step(heartbeat(N2, 1, read_round=5))  # regular ones repeat the newest round
     assert not raft.confirms_reads
-    raft.request_read(1)
+    for read_id in range(1, 6):
+        assert not raft.confirms_reads
+        raft.request_read(read_id)
     assert raft.confirms_reads, "its own callers wait, too"
