@@ -9,7 +9,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar, Final
 
-from bankd.commandline.parser import UsageError
 from bankd.commandline.terminal import end_signals_interrupt, ignore_end_signals
 from bankd.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.demo.play import play, program
@@ -35,13 +34,12 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
     temporary directory. Ctrl-C, SIGTERM and SIGHUP end every process in order.
 
     Raises:
-      UsageError: there can be no such demo. Nothing was started.
-      DemoFailed: a process or the tour failed.
+      DemoFailed: there can be no such demo, or a process or the tour failed.
     """
     if tour and nodes < TOUR_NODES_MIN:
-        raise UsageError(f"--tour kills the leader, which only {TOUR_NODES_MIN} or more nodes survive (raise --nodes)")
+        raise DemoFailed(f"--tour kills the leader, which only {TOUR_NODES_MIN} or more nodes survive (raise --nodes)")
     if keep is not None and (kept := _kept_nodes(Path(keep))) not in (0, nodes):
-        raise UsageError(f"{keep} holds a cluster of another size (add --nodes {kept}, or name another folder)")
+        raise DemoFailed(f"{keep} holds a cluster of another size (add --nodes {kept}, or name another folder)")
     try:
         with end_signals_interrupt(), ExitStack() as stack:
             directory = Path(keep or stack.enter_context(temporary_folder("demo"))).resolve()

@@ -122,5 +122,4 @@ def test_kept_cluster_of_another_size_is_refused_in_words(tmp_path):
     with demo("--keep", str(tmp_path), "--nodes", "2") as process:
         said, _ = process.communicate(timeout=GIVE_UP_S)
     assert process.returncode == 8
-    assert said.startswith("error: DEMO_FAILED: n1 ended; ")
-    assert "DATA_DIR_FOREIGN" in said
+    assert said.startswith(f"error: DEMO_FAILED: {tmp_path} holds a cluster of another size (add --nodes 1, ")
