@@ -82,6 +82,11 @@ def parse_zone(text: str) -> tzinfo:
     raise ValueError(f"{text!r} is not a time zone that this machine knows{meant}")
 
 
+def in_zone(moment: datetime, zone: tzinfo) -> datetime:
+    """Return the moment in this zone, unless it was given with an offset."""
+    return moment.replace(tzinfo=zone) if moment.tzinfo is None else moment
+
+
 def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
     """Return the time of a flag in nanoseconds since 1970, or None if it was not given.
 
@@ -90,7 +95,7 @@ def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
     """
     if moment is None:
         return None
-    local = moment.replace(tzinfo=zone) if moment.tzinfo is None else moment
+    local = in_zone(moment, zone)
     other = local.replace(fold=1)
     if local.utcoffset() != other.utcoffset() and local.time() != time():
         raise usage(
