@@ -5,7 +5,7 @@ This module knows no layer above it and does nothing.
 """
 
 from collections.abc import Callable
-from enum import IntEnum, unique
+from enum import IntEnum, StrEnum, unique
 from functools import partial
 from typing import TYPE_CHECKING, Final, NewType
 
@@ -33,12 +33,21 @@ AGE_UNKNOWN_MS: Final = 2**63 - 1  # of a stale read: no quorum has confirmed a 
 # Amounts and balances are ints of minor units ("cents"); balances stay inside a signed 64-bit word.
 BALANCE_MAX: Final = 2**63 - 1
 BALANCE_MIN: Final = -(2**63)
+NO_FLOOR: Final = BALANCE_MIN  # the floor of an external account, through which money enters and leaves the bank
+NO_CEILING: Final = BALANCE_MAX
 
 ID_BYTES_MAX: Final = 128  # K5
 MEMO_BYTES_MAX: Final = 256  # K19
 REFERENCE_BYTES_MAX: Final = 128  # K19
 REVERSALS_MAX: Final = 100  # K20: of one transfer
 BATCH_TRANSFERS_MAX: Final = 8192  # K16: rows of one SubmitTransfers call, about 3.2 MiB with the longest ids
+LEGS_MAX: Final = 1000  # K23: of one transaction
+BATCH_LEGS_MAX: Final = 4096  # K16: of all transactions of one call; a node is busy with them for one heartbeat at most
+LABELS_MAX: Final = 16  # K32: pairs, of an account or a transaction
+LABELS_BYTES_MAX: Final = 512  # K32: of all their keys and values
+CURRENCIES_MAX: Final = 1000  # K27: of a bank, its default currency included
+CURRENCY_BYTES_MAX: Final = 12  # K27: of a code
+EXPONENT_MAX: Final = 9  # K27: with more decimals, 64 bits would hold less than a billion units
 
 OPENING_ACCOUNT: Final = AccountId("@opening")  # K7: pays every opening balance, may go negative
 
@@ -53,6 +62,78 @@ class TransferStatus(IntEnum):
     COMMITTED_INVALID_ACCOUNT = 3
     COMMITTED_LIMIT_EXCEEDED = 4
     COMMITTED_INVALID_REVERSAL = 5
+
+
+@unique
+class Reason(IntEnum):
+    """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
+
+    The first five are the statuses of bank.v1. That enum cannot grow, because released clients fail on a value that
+    they do not know. So answers have the nearest `status`, and the name of the reason beside it.
+    """
+
+    OK = 1
+    INSUFFICIENT_FUNDS = 2  # the source would pass its floor
+    INVALID_ACCOUNT = 3  # an account does not exist
+    LIMIT_EXCEEDED = 4  # a balance would leave 64 bits
+    INVALID_REVERSAL = 5
+    ACCOUNT_CLOSED = 6
+    CURRENCY_MISMATCH = 7
+    ACCOUNT_FROZEN = 8  # its state allows no debits, or no credits
+    CEILING_EXCEEDED = 9
+    OTHER_LEG_REFUSED = 10
+    CHECK_FAILED = 11
+    ACCOUNT_EXISTS = 12
+    ACCOUNT_NOT_EMPTY = 13  # so it cannot be closed
+    TOO_MANY_LABELS = 14
+    UNKNOWN_CURRENCY = 15
+    CURRENCY_EXISTS = 16  # with another exponent, or the default currency has another code
+    TOO_MANY_CURRENCIES = 17
+
+    @property
+    def status(self) -> TransferStatus:
+        if self <= Reason.INVALID_REVERSAL:
+            return TransferStatus(self)
+        if self in (Reason.ACCOUNT_CLOSED, Reason.CURRENCY_MISMATCH):
+            return TransferStatus.COMMITTED_INVALID_ACCOUNT
+        return TransferStatus.COMMITTED_LIMIT_EXCEEDED
+
+
+@unique
+class LegKind(StrEnum):
+    """The kind of a leg, and of the row that records it. Rows store these texts."""
+
+    TRANSFER = "transfer"
+    OPEN = "open"
+    UPDATE = "update"
+    CHECK = "check"
+    CURRENCY = "currency"
+    # Only rows have these two kinds.
+    TRANSACTION = "transaction"  # the header: it has the id of a transaction of several legs, and comes before them
+    EMPTY = "empty"  # a transfer with `up_to` that found nothing to move
+
+
+@unique
+class AccountState(StrEnum):
+    """Which transfers an account takes part in (K30). Rows and snapshots store these texts."""
+
+    OPEN = "open"
+    NO_DEBITS = "no-debits"
+    NO_CREDITS = "no-credits"
+    FROZEN = "frozen"  # neither debits nor credits, unless they are forced
+    CLOSED = "closed"  # not even forced ones
+
+
+@attrs.frozen
+class Currency:
+    """A currency. An amount of 1 is 10 ** -exponent of its unit: 1250 with the exponent 2 is 12.50."""
+
+    code: str
+    exponent: int
+    is_default: bool = False  # accounts and transfers that name no currency have this one
+
+
+DEFAULT_CURRENCY: Final = Currency("", 2, is_default=True)  # until it gets a code
 
 
 # Row outcomes that are not recorded statuses, in the same byte column. They are counted down from

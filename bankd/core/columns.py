@@ -1,10 +1,13 @@
-"""The table of columns, which describes each field of a transfer once.
+"""The table of columns, which describes each field of a row of the history once.
 
 Every row has the REQUIRED columns. The ledger's rules are written in their terms, and it stores them in arrays.
 
 Few rows have a value in an OPTIONAL column. The code that validates, stores, compares, hashes, encodes and prints such
 values loops over this table, and does not name a column. The values travel in a mapping from the name of a column,
 which leaves out the columns without a value. So a plain transfer carries an empty mapping, however long the table is.
+
+A batch of transfers has only these columns. The legs of transactions have the columns OF_LEGS, too, which are stored in
+the same way. There 0 can be a value, such as a floor of 0: a row has a value exactly if its mapping has the name.
 
 The .proto files, the signatures of the Python client and the flags of bankctl are written by hand, and
 tests/core/test_columns.py compares them with this table. docs/development.md has the recipe for a new field.
@@ -20,20 +23,41 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.types import BALANCE_MAX, ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
+from bankd.types import (
+    BALANCE_MAX,
+    CURRENCY_BYTES_MAX,
+    EXPONENT_MAX,
+    ID_BYTES_MAX,
+    LABELS_BYTES_MAX,
+    LEGS_MAX,
+    MEMO_BYTES_MAX,
+    REFERENCE_BYTES_MAX,
+)
 
 
 class Kind(Enum):
     TEXT = "text"  # UTF-8 without control characters, of at most `limit` bytes
     ID = "id"  # a text that is often a UUID, which history files store in 16 bytes
     NUMBER = "number"  # an integer from 0 to `limit`
+    SIGNED = "signed"  # a signed 64-bit integer
+    FLAG = "flag"  # true, which may be stored as 1; a row in which it is false has no value
+    CODE = "code"  # the code of a currency
+    DATE = "date"  # a text such as 2026-11-30
+    LABELS = "labels"  # a text that `core.labels` has packed
+    STATE = "state"  # the text of an AccountState
+    ROW_KIND = "row kind"  # the text of a LegKind
+
+    @property
+    def is_number(self) -> bool:
+        """Whether values are integers. Otherwise they are texts."""
+        return self in (Kind.NUMBER, Kind.SIGNED, Kind.FLAG)
 
 
 @attrs.frozen(eq=False)
 class Column:
-    """One field of a transfer."""
+    """One field of a row."""
 
-    number: int  # of its field in SubmitTransfersRequest
+    number: int  # in history files and snapshots, and of its field in SubmitTransfersRequest if that has one
     name: str  # in messages about one transfer, in JSON and CSV, and in an id conflict
     plural: str  # in SubmitTransfersRequest and in snapshots
     kind: Kind
@@ -49,7 +73,7 @@ class Column:
     @property
     def empty(self) -> Any:
         """What a row has in an optional column if it has no value there."""
-        return 0 if self.kind is Kind.NUMBER else ""
+        return 0 if self.kind.is_number else ""
 
 
 REQUIRED: Final = (
@@ -62,12 +86,48 @@ OPTIONAL: Final = (
     Column(5, "memo", "memos", Kind.TEXT, MEMO_BYTES_MAX, since=2, searched=True, digest_label=b""),
     Column(6, "reference", "references", Kind.TEXT, REFERENCE_BYTES_MAX, since=4, searched=True),
     Column(7, "reverses", "reverses", Kind.ID, ID_BYTES_MAX, since=4, noun="reversal"),
+    # A row stores no value for the default currency, even if the request named it by its code.
+    Column(8, "currency", "currencies", Kind.CODE, CURRENCY_BYTES_MAX, since=7),
 )
+
+
+def _of_legs(number: int, name: str, kind: Kind, limit: int = BALANCE_MAX, *, compared: bool = True) -> Column:
+    return Column(number, name, name, kind, limit, since=7, compared=compared)
+
+
+# proto/ledger.proto says what most of them mean.
+OF_LEGS: Final = (
+    _of_legs(9, "kind", Kind.ROW_KIND, 16),  # a transfer has no value
+    _of_legs(10, "leg", Kind.NUMBER, LEGS_MAX),
+    _of_legs(11, "legs", Kind.NUMBER, LEGS_MAX),
+    _of_legs(12, "value_date", Kind.DATE, 10),
+    _of_legs(13, "labels", Kind.LABELS, LABELS_BYTES_MAX),
+    _of_legs(14, "caller", Kind.TEXT, ID_BYTES_MAX, compared=False),  # a node adds it, also to a batch of transfers
+    _of_legs(15, "asked", Kind.NUMBER, compared=False),  # a retry compares it in place of the amount
+    _of_legs(16, "up_to", Kind.FLAG, 1),
+    _of_legs(17, "sweep", Kind.FLAG, 1),
+    _of_legs(18, "force", Kind.FLAG, 1),
+    _of_legs(19, "floor", Kind.SIGNED),
+    _of_legs(20, "ceiling", Kind.SIGNED),
+    _of_legs(21, "state", Kind.STATE, 16),
+    _of_legs(22, "account_labels", Kind.LABELS, LABELS_BYTES_MAX),
+    _of_legs(23, "exist_ok", Kind.FLAG, 1),
+    _of_legs(24, "balance_min", Kind.SIGNED),
+    _of_legs(25, "balance_max", Kind.SIGNED),
+    _of_legs(26, "available_min", Kind.SIGNED),
+    _of_legs(27, "available_max", Kind.SIGNED),
+    _of_legs(28, "exponent", Kind.NUMBER, EXPONENT_MAX),
+    _of_legs(29, "is_default", Kind.FLAG, 1),
+    # The row was refused for an unknown account. Its other account has no number either, but it did exist at that
+    # place: an earlier leg had opened it. 1 is the source, and 2 the target.
+    _of_legs(30, "undone", Kind.NUMBER, 2, compared=False),
+)
+STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
 
 BY_NAME: Final[Mapping[str, Column]] = {column.name: column for column in OPTIONAL}
 SEARCHED: Final = tuple(column.name for column in OPTIONAL if column.searched)
 
-Values = Mapping[str, Any]  # the optional values of one row, by name; none of them is empty
+Values = Mapping[str, Any]  # the optional values of one row, by name; no text is empty
 ValueColumns = Mapping[str, Sequence[Any]]  # the same for a batch: each column has a value or `empty` for every row
 NO_VALUES: Final[Values] = {}
 

@@ -42,6 +42,7 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
     4: (),
     5: (),
     6: (),
+    7: ("bankd.entry.v1.Command.submit_transactions", "bankd.entry.v1.Command.origin"),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
@@ -49,6 +50,7 @@ MEMOS_SINCE: Final = 2  # transfers have memos
 REVERSALS_SINCE: Final = 4  # transfers have references, and reverse others
 HISTORY_SINCE: Final = 5  # the oldest transfers are in history files
 FILED_REQUESTS_SINCE: Final = 6  # so are the oldest requests to open an account
+TRANSACTIONS_SINCE: Final = 7  # transactions, currencies, the settings of accounts, and callers on rows
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
 
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x62\x61nkd/pb/bank.proto\x12\x07\x62\x61nk.v1\"\x17\n\tAccountId\x12\n\n\x02id\x18\x01 \x01(\t\"\x18\n\nClientTxId\x12\n\n\x02id\x18\x01 \x01(\t\"}\n\x14\x43reateAccountRequest\x12#\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x17\n\x0finitial_balance\x18\x02 \x01(\x03\x12\'\n\nrequest_id\x18\x03 \x01(\x0b\x32\x13.bank.v1.ClientTxId\"r\n\x15\x43reateAccountResponse\x12\x0f\n\x07success\x18\x01 \x01(\x08\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x16\n\x0elimit_exceeded\x18\x04 \x01(\x08\x12\x10\n\x08repeated\x18\x05 \x01(\x08\"Q\n\x0bReadOptions\x12\x1f\n\x04mode\x18\x01 \x01(\x0e\x32\x11.bank.v1.ReadMode\x12\x12\n\nmax_age_ms\x18\x02 \x01(\x04\x12\r\n\x05index\x18\x03 \x01(\x04\"\\\n\x11GetBalanceRequest\x12#\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\"\n\x04read\x18\x02 \x01(\x0b\x32\x14.bank.v1.ReadOptions\"U\n\x12GetBalanceResponse\x12\x14\n\x07\x62\x61lance\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x04\x42\n\n\x08_balance\"\xc1\x01\n\x0fTransferRequest\x12 \n\x04\x66rom\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x1e\n\x02to\x18\x02 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x0e\n\x06\x61mount\x18\x03 \x01(\x03\x12)\n\x0c\x63lient_tx_id\x18\x04 \x01(\x0b\x32\x13.bank.v1.ClientTxId\x12\x0c\n\x04memo\x18\x05 \x01(\t\x12\x11\n\treference\x18\x06 \x01(\t\x12\x10\n\x08reverses\x18\x07 \x01(\t\"\xb5\x01\n\x10TransferResponse\x12\'\n\x06status\x18\x01 \x01(\x0e\x32\x17.bank.v1.TransferStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x06\x12\x16\n\tavailable\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07missing\x18\x06 \x03(\t\x12\x10\n\x08repeated\x18\x07 \x01(\x08\x42\x0c\n\n_available\"i\n\x18GetTransferStatusRequest\x12)\n\x0c\x63lient_tx_id\x18\x01 \x01(\x0b\x32\x13.bank.v1.ClientTxId\x12\"\n\x04read\x18\x02 \x01(\x0b\x32\x14.bank.v1.ReadOptions\"\xfa\x02\n\x19GetTransferStatusResponse\x12\'\n\x06status\x18\x01 \x01(\x0e\x32\x17.bank.v1.TransferStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x06\x12\x16\n\tavailable\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12 \n\x04\x66rom\x18\x06 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x1e\n\x02to\x18\x07 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x0e\n\x06\x61mount\x18\x08 \x01(\x03\x12\x12\n\nread_index\x18\t \x01(\x04\x12\x0e\n\x06\x61ge_ms\x18\n \x01(\x04\x12\x0c\n\x04memo\x18\x0b \x01(\t\x12\x11\n\treference\x18\x0c \x01(\t\x12\x10\n\x08reverses\x18\r \x01(\t\x12\x10\n\x08reversed\x18\x0e \x01(\x03\x12\x11\n\treversals\x18\x0f \x03(\t\x12\x0f\n\x07missing\x18\x10 \x03(\tB\x0c\n\n_available*\xae\x01\n\x0eTransferStatus\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x10\n\x0c\x43OMMITTED_OK\x10\x01\x12 \n\x1c\x43OMMITTED_INSUFFICIENT_FUNDS\x10\x02\x12\x1d\n\x19\x43OMMITTED_INVALID_ACCOUNT\x10\x03\x12\x1c\n\x18\x43OMMITTED_LIMIT_EXCEEDED\x10\x04\x12\x1e\n\x1a\x43OMMITTED_INVALID_REVERSAL\x10\x05*M\n\x08ReadMode\x12\x10\n\x0cLINEARIZABLE\x10\x00\x12\t\n\x05LEASE\x10\x01\x12\x0b\n\x07\x42OUNDED\x10\x02\x12\x0c\n\x08\x41T_LEAST\x10\x03\x12\t\n\x05STALE\x10\x04\x32\xc1\x02\n\x0b\x42\x61nkService\x12N\n\rCreateAccount\x12\x1d.bank.v1.CreateAccountRequest\x1a\x1e.bank.v1.CreateAccountResponse\x12\x45\n\nGetBalance\x12\x1a.bank.v1.GetBalanceRequest\x1a\x1b.bank.v1.GetBalanceResponse\x12?\n\x08Transfer\x12\x18.bank.v1.TransferRequest\x1a\x19.bank.v1.TransferResponse\x12Z\n\x11GetTransferStatus\x12!.bank.v1.GetTransferStatusRequest\x1a\".bank.v1.GetTransferStatusResponseB\x14Z\x12\x62\x61nkcluster/bankv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x62\x61nkd/pb/bank.proto\x12\x07\x62\x61nk.v1\"\x17\n\tAccountId\x12\n\n\x02id\x18\x01 \x01(\t\"\x18\n\nClientTxId\x12\n\n\x02id\x18\x01 \x01(\t\"}\n\x14\x43reateAccountRequest\x12#\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x17\n\x0finitial_balance\x18\x02 \x01(\x03\x12\'\n\nrequest_id\x18\x03 \x01(\x0b\x32\x13.bank.v1.ClientTxId\"r\n\x15\x43reateAccountResponse\x12\x0f\n\x07success\x18\x01 \x01(\x08\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x16\n\x0elimit_exceeded\x18\x04 \x01(\x08\x12\x10\n\x08repeated\x18\x05 \x01(\x08\"Q\n\x0bReadOptions\x12\x1f\n\x04mode\x18\x01 \x01(\x0e\x32\x11.bank.v1.ReadMode\x12\x12\n\nmax_age_ms\x18\x02 \x01(\x04\x12\r\n\x05index\x18\x03 \x01(\x04\"\\\n\x11GetBalanceRequest\x12#\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\"\n\x04read\x18\x02 \x01(\x0b\x32\x14.bank.v1.ReadOptions\"\x8b\x01\n\x12GetBalanceResponse\x12\x14\n\x07\x62\x61lance\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x04\x12\x10\n\x08\x63urrency\x18\x04 \x01(\t\x12\x15\n\x08\x65xponent\x18\x05 \x01(\rH\x01\x88\x01\x01\x42\n\n\x08_balanceB\x0b\n\t_exponent\"\xd3\x01\n\x0fTransferRequest\x12 \n\x04\x66rom\x18\x01 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x1e\n\x02to\x18\x02 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x0e\n\x06\x61mount\x18\x03 \x01(\x03\x12)\n\x0c\x63lient_tx_id\x18\x04 \x01(\x0b\x32\x13.bank.v1.ClientTxId\x12\x0c\n\x04memo\x18\x05 \x01(\t\x12\x11\n\treference\x18\x06 \x01(\t\x12\x10\n\x08reverses\x18\x07 \x01(\t\x12\x10\n\x08\x63urrency\x18\x08 \x01(\t\"\xfb\x01\n\x10TransferResponse\x12\'\n\x06status\x18\x01 \x01(\x0e\x32\x17.bank.v1.TransferStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x06\x12\x16\n\tavailable\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07missing\x18\x06 \x03(\t\x12\x10\n\x08repeated\x18\x07 \x01(\x08\x12\x0e\n\x06reason\x18\x08 \x01(\t\x12\x10\n\x08\x63urrency\x18\t \x01(\t\x12\x15\n\x08\x65xponent\x18\n \x01(\rH\x01\x88\x01\x01\x42\x0c\n\n_availableB\x0b\n\t_exponent\"i\n\x18GetTransferStatusRequest\x12)\n\x0c\x63lient_tx_id\x18\x01 \x01(\x0b\x32\x13.bank.v1.ClientTxId\x12\"\n\x04read\x18\x02 \x01(\x0b\x32\x14.bank.v1.ReadOptions\"\xaa\x05\n\x19GetTransferStatusResponse\x12\'\n\x06status\x18\x01 \x01(\x0e\x32\x17.bank.v1.TransferStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x06\x12\x16\n\tavailable\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12 \n\x04\x66rom\x18\x06 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x1e\n\x02to\x18\x07 \x01(\x0b\x32\x12.bank.v1.AccountId\x12\x0e\n\x06\x61mount\x18\x08 \x01(\x03\x12\x12\n\nread_index\x18\t \x01(\x04\x12\x0e\n\x06\x61ge_ms\x18\n \x01(\x04\x12\x0c\n\x04memo\x18\x0b \x01(\t\x12\x11\n\treference\x18\x0c \x01(\t\x12\x10\n\x08reverses\x18\r \x01(\t\x12\x10\n\x08reversed\x18\x0e \x01(\x03\x12\x11\n\treversals\x18\x0f \x03(\t\x12\x0f\n\x07missing\x18\x10 \x03(\t\x12\x0e\n\x06reason\x18\x11 \x01(\t\x12\x10\n\x08\x63urrency\x18\x12 \x01(\t\x12\x15\n\x08\x65xponent\x18\x13 \x01(\rH\x01\x88\x01\x01\x12\x12\n\nvalue_date\x18\x14 \x01(\t\x12>\n\x06labels\x18\x15 \x03(\x0b\x32..bank.v1.GetTransferStatusResponse.LabelsEntry\x12\x0e\n\x06\x63\x61ller\x18\x16 \x01(\t\x12\x0b\n\x03leg\x18\x17 \x01(\r\x12\x0c\n\x04legs\x18\x18 \x01(\r\x12\r\n\x05\x61sked\x18\x19 \x01(\x03\x12\r\n\x05up_to\x18\x1a \x01(\x08\x12\r\n\x05sweep\x18\x1b \x01(\x08\x12\r\n\x05\x66orce\x18\x1c \x01(\x08\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0c\n\n_availableB\x0b\n\t_exponent*\xae\x01\n\x0eTransferStatus\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x10\n\x0c\x43OMMITTED_OK\x10\x01\x12 \n\x1c\x43OMMITTED_INSUFFICIENT_FUNDS\x10\x02\x12\x1d\n\x19\x43OMMITTED_INVALID_ACCOUNT\x10\x03\x12\x1c\n\x18\x43OMMITTED_LIMIT_EXCEEDED\x10\x04\x12\x1e\n\x1a\x43OMMITTED_INVALID_REVERSAL\x10\x05*M\n\x08ReadMode\x12\x10\n\x0cLINEARIZABLE\x10\x00\x12\t\n\x05LEASE\x10\x01\x12\x0b\n\x07\x42OUNDED\x10\x02\x12\x0c\n\x08\x41T_LEAST\x10\x03\x12\t\n\x05STALE\x10\x04\x32\xc1\x02\n\x0b\x42\x61nkService\x12N\n\rCreateAccount\x12\x1d.bank.v1.CreateAccountRequest\x1a\x1e.bank.v1.CreateAccountResponse\x12\x45\n\nGetBalance\x12\x1a.bank.v1.GetBalanceRequest\x1a\x1b.bank.v1.GetBalanceResponse\x12?\n\x08Transfer\x12\x18.bank.v1.TransferRequest\x1a\x19.bank.v1.TransferResponse\x12Z\n\x11GetTransferStatus\x12!.bank.v1.GetTransferStatusRequest\x1a\".bank.v1.GetTransferStatusResponseB\x14Z\x12\x62\x61nkcluster/bankv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,10 +32,12 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'bankd.pb.bank_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\022bankcluster/bankv1'
-  _globals['_TRANSFERSTATUS']._serialized_start=1459
-  _globals['_TRANSFERSTATUS']._serialized_end=1633
-  _globals['_READMODE']._serialized_start=1635
-  _globals['_READMODE']._serialized_end=1712
+  _globals['_GETTRANSFERSTATUSRESPONSE_LABELSENTRY']._loaded_options = None
+  _globals['_GETTRANSFERSTATUSRESPONSE_LABELSENTRY']._serialized_options = b'8\001'
+  _globals['_TRANSFERSTATUS']._serialized_start=1906
+  _globals['_TRANSFERSTATUS']._serialized_end=2080
+  _globals['_READMODE']._serialized_start=2082
+  _globals['_READMODE']._serialized_end=2159
   _globals['_ACCOUNTID']._serialized_start=32
   _globals['_ACCOUNTID']._serialized_end=55
   _globals['_CLIENTTXID']._serialized_start=57
@@ -48,16 +50,18 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READOPTIONS']._serialized_end=407
   _globals['_GETBALANCEREQUEST']._serialized_start=409
   _globals['_GETBALANCEREQUEST']._serialized_end=501
-  _globals['_GETBALANCERESPONSE']._serialized_start=503
-  _globals['_GETBALANCERESPONSE']._serialized_end=588
-  _globals['_TRANSFERREQUEST']._serialized_start=591
-  _globals['_TRANSFERREQUEST']._serialized_end=784
-  _globals['_TRANSFERRESPONSE']._serialized_start=787
-  _globals['_TRANSFERRESPONSE']._serialized_end=968
-  _globals['_GETTRANSFERSTATUSREQUEST']._serialized_start=970
-  _globals['_GETTRANSFERSTATUSREQUEST']._serialized_end=1075
-  _globals['_GETTRANSFERSTATUSRESPONSE']._serialized_start=1078
-  _globals['_GETTRANSFERSTATUSRESPONSE']._serialized_end=1456
-  _globals['_BANKSERVICE']._serialized_start=1715
-  _globals['_BANKSERVICE']._serialized_end=2036
+  _globals['_GETBALANCERESPONSE']._serialized_start=504
+  _globals['_GETBALANCERESPONSE']._serialized_end=643
+  _globals['_TRANSFERREQUEST']._serialized_start=646
+  _globals['_TRANSFERREQUEST']._serialized_end=857
+  _globals['_TRANSFERRESPONSE']._serialized_start=860
+  _globals['_TRANSFERRESPONSE']._serialized_end=1111
+  _globals['_GETTRANSFERSTATUSREQUEST']._serialized_start=1113
+  _globals['_GETTRANSFERSTATUSREQUEST']._serialized_end=1218
+  _globals['_GETTRANSFERSTATUSRESPONSE']._serialized_start=1221
+  _globals['_GETTRANSFERSTATUSRESPONSE']._serialized_end=1903
+  _globals['_GETTRANSFERSTATUSRESPONSE_LABELSENTRY']._serialized_start=1831
+  _globals['_GETTRANSFERSTATUSRESPONSE_LABELSENTRY']._serialized_end=1876
+  _globals['_BANKSERVICE']._serialized_start=2162
+  _globals['_BANKSERVICE']._serialized_end=2483
 # @@protoc_insertion_point(module_scope)

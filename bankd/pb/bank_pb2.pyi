@@ -90,17 +90,21 @@ class GetBalanceRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[AccountId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetBalanceResponse(_message.Message):
-    __slots__ = ("balance", "index", "age_ms")
+    __slots__ = ("balance", "index", "age_ms", "currency", "exponent")
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
     balance: int
     index: int
     age_ms: int
-    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+    currency: str
+    exponent: int
+    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ...) -> None: ...
 
 class TransferRequest(_message.Message):
-    __slots__ = ("to", "amount", "client_tx_id", "memo", "reference", "reverses")
+    __slots__ = ("to", "amount", "client_tx_id", "memo", "reference", "reverses", "currency")
     FROM_FIELD_NUMBER: _ClassVar[int]
     TO_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -108,16 +112,18 @@ class TransferRequest(_message.Message):
     MEMO_FIELD_NUMBER: _ClassVar[int]
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     REVERSES_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
     to: AccountId
     amount: int
     client_tx_id: ClientTxId
     memo: str
     reference: str
     reverses: str
-    def __init__(self, to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., **kwargs) -> None: ...
+    currency: str
+    def __init__(self, to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., currency: _Optional[str] = ..., **kwargs) -> None: ...
 
 class TransferResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated", "reason", "currency", "exponent")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +131,9 @@ class TransferResponse(_message.Message):
     AVAILABLE_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
     REPEATED_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -132,7 +141,10 @@ class TransferResponse(_message.Message):
     available: int
     missing: _containers.RepeatedScalarFieldContainer[str]
     repeated: bool
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ...) -> None: ...
+    reason: str
+    currency: str
+    exponent: int
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ...) -> None: ...
 
 class GetTransferStatusRequest(_message.Message):
     __slots__ = ("client_tx_id", "read")
@@ -143,7 +155,14 @@ class GetTransferStatusRequest(_message.Message):
     def __init__(self, client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetTransferStatusResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     STATUS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -160,6 +179,18 @@ class GetTransferStatusResponse(_message.Message):
     REVERSED_FIELD_NUMBER: _ClassVar[int]
     REVERSALS_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    LEG_FIELD_NUMBER: _ClassVar[int]
+    LEGS_FIELD_NUMBER: _ClassVar[int]
+    ASKED_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    SWEEP_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -175,4 +206,16 @@ class GetTransferStatusResponse(_message.Message):
     reversed: int
     reversals: _containers.RepeatedScalarFieldContainer[str]
     missing: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., **kwargs) -> None: ...
+    reason: str
+    currency: str
+    exponent: int
+    value_date: str
+    labels: _containers.ScalarMap[str, str]
+    caller: str
+    leg: int
+    legs: int
+    asked: int
+    up_to: bool
+    sweep: bool
+    force: bool
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., **kwargs) -> None: ...

@@ -19,14 +19,26 @@ class CommandBatch(_message.Message):
     def __init__(self, version: _Optional[int] = ..., time_ns: _Optional[int] = ..., commands: _Optional[_Iterable[_Union[Command, _Mapping]]] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("create_account", "transfer", "submit_transfers")
+    __slots__ = ("create_account", "transfer", "submit_transfers", "submit_transactions", "origin")
     CREATE_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     TRANSFER_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_TRANSFERS_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     create_account: _bank_pb2.CreateAccountRequest
     transfer: _bank_pb2.TransferRequest
     submit_transfers: _ledger_pb2.SubmitTransfersRequest
-    def __init__(self, create_account: _Optional[_Union[_bank_pb2.CreateAccountRequest, _Mapping]] = ..., transfer: _Optional[_Union[_bank_pb2.TransferRequest, _Mapping]] = ..., submit_transfers: _Optional[_Union[_ledger_pb2.SubmitTransfersRequest, _Mapping]] = ...) -> None: ...
+    submit_transactions: _ledger_pb2.SubmitTransactionsRequest
+    origin: Origin
+    def __init__(self, create_account: _Optional[_Union[_bank_pb2.CreateAccountRequest, _Mapping]] = ..., transfer: _Optional[_Union[_bank_pb2.TransferRequest, _Mapping]] = ..., submit_transfers: _Optional[_Union[_ledger_pb2.SubmitTransfersRequest, _Mapping]] = ..., submit_transactions: _Optional[_Union[_ledger_pb2.SubmitTransactionsRequest, _Mapping]] = ..., origin: _Optional[_Union[Origin, _Mapping]] = ...) -> None: ...
+
+class Origin(_message.Message):
+    __slots__ = ("caller", "unforced")
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    UNFORCED_FIELD_NUMBER: _ClassVar[int]
+    caller: str
+    unforced: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, caller: _Optional[str] = ..., unforced: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SealedBatch(_message.Message):
     __slots__ = ("version", "time_ns", "commands")

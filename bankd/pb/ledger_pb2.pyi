@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SubmitTransfersRequest(_message.Message):
-    __slots__ = ("client_tx_ids", "sources", "targets", "amounts", "memos", "references", "reverses")
+    __slots__ = ("client_tx_ids", "sources", "targets", "amounts", "memos", "references", "reverses", "currencies")
     CLIENT_TX_IDS_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     TARGETS_FIELD_NUMBER: _ClassVar[int]
@@ -16,6 +16,7 @@ class SubmitTransfersRequest(_message.Message):
     MEMOS_FIELD_NUMBER: _ClassVar[int]
     REFERENCES_FIELD_NUMBER: _ClassVar[int]
     REVERSES_FIELD_NUMBER: _ClassVar[int]
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
     client_tx_ids: _containers.RepeatedScalarFieldContainer[str]
     sources: _containers.RepeatedScalarFieldContainer[str]
     targets: _containers.RepeatedScalarFieldContainer[str]
@@ -23,22 +24,25 @@ class SubmitTransfersRequest(_message.Message):
     memos: _containers.RepeatedScalarFieldContainer[str]
     references: _containers.RepeatedScalarFieldContainer[str]
     reverses: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[str]] = ..., amounts: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., reverses: _Optional[_Iterable[str]] = ...) -> None: ...
+    currencies: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[str]] = ..., amounts: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., reverses: _Optional[_Iterable[str]] = ..., currencies: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SubmitTransfersResponse(_message.Message):
-    __slots__ = ("index", "time_ns", "outcomes", "details")
+    __slots__ = ("index", "time_ns", "outcomes", "details", "currencies")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_NS_FIELD_NUMBER: _ClassVar[int]
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     DETAILS_FIELD_NUMBER: _ClassVar[int]
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
     index: int
     time_ns: int
     outcomes: bytes
     details: _containers.RepeatedCompositeFieldContainer[TransferDetail]
-    def __init__(self, index: _Optional[int] = ..., time_ns: _Optional[int] = ..., outcomes: _Optional[bytes] = ..., details: _Optional[_Iterable[_Union[TransferDetail, _Mapping]]] = ...) -> None: ...
+    currencies: _containers.RepeatedCompositeFieldContainer[Currency]
+    def __init__(self, index: _Optional[int] = ..., time_ns: _Optional[int] = ..., outcomes: _Optional[bytes] = ..., details: _Optional[_Iterable[_Union[TransferDetail, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransferDetail(_message.Message):
-    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated")
+    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated", "reason")
     ROW_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -46,6 +50,7 @@ class TransferDetail(_message.Message):
     DIFFERS_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
     REPEATED_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     row: int
     index: int
     time_ns: int
@@ -53,7 +58,260 @@ class TransferDetail(_message.Message):
     differs: _containers.RepeatedScalarFieldContainer[str]
     missing: _containers.RepeatedScalarFieldContainer[str]
     repeated: bool
-    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ...) -> None: ...
+    reason: str
+    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ...) -> None: ...
+
+class SubmitTransactionsRequest(_message.Message):
+    __slots__ = ("transactions",)
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    transactions: _containers.RepeatedCompositeFieldContainer[Transaction]
+    def __init__(self, transactions: _Optional[_Iterable[_Union[Transaction, _Mapping]]] = ...) -> None: ...
+
+class Transaction(_message.Message):
+    __slots__ = ("tx_id", "legs", "memo", "reference", "value_date", "labels")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    TX_ID_FIELD_NUMBER: _ClassVar[int]
+    LEGS_FIELD_NUMBER: _ClassVar[int]
+    MEMO_FIELD_NUMBER: _ClassVar[int]
+    REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    tx_id: str
+    legs: _containers.RepeatedCompositeFieldContainer[Leg]
+    memo: str
+    reference: str
+    value_date: str
+    labels: _containers.ScalarMap[str, str]
+    def __init__(self, tx_id: _Optional[str] = ..., legs: _Optional[_Iterable[_Union[Leg, _Mapping]]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class Leg(_message.Message):
+    __slots__ = ("transfer", "open", "update", "check", "currency", "memo", "reference", "value_date")
+    TRANSFER_FIELD_NUMBER: _ClassVar[int]
+    OPEN_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    MEMO_FIELD_NUMBER: _ClassVar[int]
+    REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+    transfer: TransferLeg
+    open: OpenLeg
+    update: UpdateLeg
+    check: CheckLeg
+    currency: CurrencyLeg
+    memo: str
+    reference: str
+    value_date: str
+    def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
+
+class TransferLeg(_message.Message):
+    __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    REVERSES_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    SWEEP_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    amount: int
+    currency: str
+    reverses: str
+    up_to: bool
+    sweep: bool
+    force: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ...) -> None: ...
+
+class OpenLeg(_message.Message):
+    __slots__ = ("account", "currency", "floor", "ceiling", "state", "account_labels", "exist_ok")
+    class AccountLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    CEILING_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
+    EXIST_OK_FIELD_NUMBER: _ClassVar[int]
+    account: str
+    currency: str
+    floor: int
+    ceiling: int
+    state: str
+    account_labels: _containers.ScalarMap[str, str]
+    exist_ok: bool
+    def __init__(self, account: _Optional[str] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ...) -> None: ...
+
+class UpdateLeg(_message.Message):
+    __slots__ = ("account", "floor", "ceiling", "state", "account_labels")
+    class AccountLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    CEILING_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
+    account: str
+    floor: int
+    ceiling: int
+    state: str
+    account_labels: _containers.ScalarMap[str, str]
+    def __init__(self, account: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class CheckLeg(_message.Message):
+    __slots__ = ("account", "balance_min", "balance_max", "available_min", "available_max")
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_MIN_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_MAX_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_MIN_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_MAX_FIELD_NUMBER: _ClassVar[int]
+    account: str
+    balance_min: int
+    balance_max: int
+    available_min: int
+    available_max: int
+    def __init__(self, account: _Optional[str] = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ...) -> None: ...
+
+class CurrencyLeg(_message.Message):
+    __slots__ = ("currency", "exponent", "is_default")
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    IS_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    currency: str
+    exponent: int
+    is_default: bool
+    def __init__(self, currency: _Optional[str] = ..., exponent: _Optional[int] = ..., is_default: bool = ...) -> None: ...
+
+class SubmitTransactionsResponse(_message.Message):
+    __slots__ = ("outcomes", "currencies")
+    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    outcomes: _containers.RepeatedCompositeFieldContainer[TransactionOutcome]
+    currencies: _containers.RepeatedCompositeFieldContainer[Currency]
+    def __init__(self, outcomes: _Optional[_Iterable[_Union[TransactionOutcome, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
+
+class TransactionOutcome(_message.Message):
+    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts")
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    LEG_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    DIFFERS_FIELD_NUMBER: _ClassVar[int]
+    REPEATED_FIELD_NUMBER: _ClassVar[int]
+    AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+    status: _bank_pb2.TransferStatus
+    reason: str
+    index: int
+    time_ns: int
+    leg: int
+    available: int
+    missing: _containers.RepeatedScalarFieldContainer[str]
+    differs: _containers.RepeatedScalarFieldContainer[str]
+    repeated: bool
+    amounts: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class GetTransactionRequest(_message.Message):
+    __slots__ = ("tx_id", "read")
+    TX_ID_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    tx_id: str
+    read: _bank_pb2.ReadOptions
+    def __init__(self, tx_id: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class GetTransactionResponse(_message.Message):
+    __slots__ = ("rows", "index", "age_ms")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    rows: _containers.RepeatedCompositeFieldContainer[Transfer]
+    index: int
+    age_ms: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
+class Currency(_message.Message):
+    __slots__ = ("code", "exponent", "is_default")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    IS_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    code: str
+    exponent: int
+    is_default: bool
+    def __init__(self, code: _Optional[str] = ..., exponent: _Optional[int] = ..., is_default: bool = ...) -> None: ...
+
+class ListCurrenciesRequest(_message.Message):
+    __slots__ = ("read",)
+    READ_FIELD_NUMBER: _ClassVar[int]
+    read: _bank_pb2.ReadOptions
+    def __init__(self, read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class ListCurrenciesResponse(_message.Message):
+    __slots__ = ("currencies", "index", "age_ms")
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    currencies: _containers.RepeatedCompositeFieldContainer[Currency]
+    index: int
+    age_ms: int
+    def __init__(self, currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
+class SumBalancesRequest(_message.Message):
+    __slots__ = ("prefix", "labels", "system", "read")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    prefix: str
+    labels: _containers.ScalarMap[str, str]
+    system: bool
+    read: _bank_pb2.ReadOptions
+    def __init__(self, prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class SumBalancesResponse(_message.Message):
+    __slots__ = ("sums", "index")
+    SUMS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    sums: _containers.RepeatedCompositeFieldContainer[BalanceSum]
+    index: int
+    def __init__(self, sums: _Optional[_Iterable[_Union[BalanceSum, _Mapping]]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class BalanceSum(_message.Message):
+    __slots__ = ("currency", "balance", "accounts")
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    currency: Currency
+    balance: str
+    accounts: int
+    def __init__(self, currency: _Optional[_Union[Currency, _Mapping]] = ..., balance: _Optional[str] = ..., accounts: _Optional[int] = ...) -> None: ...
 
 class GetAccountRequest(_message.Message):
     __slots__ = ("account", "read")
@@ -64,18 +322,39 @@ class GetAccountRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns")
+    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns", "currency", "exponent", "floor", "ceiling", "state", "labels", "updated_index")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     INITIAL_BALANCE_FIELD_NUMBER: _ClassVar[int]
     CREATED_INDEX_FIELD_NUMBER: _ClassVar[int]
     CREATED_NS_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    CEILING_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_INDEX_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     balance: int
     initial_balance: int
     created_index: int
     created_ns: int
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ...) -> None: ...
+    currency: str
+    exponent: int
+    floor: int
+    ceiling: int
+    state: str
+    labels: _containers.ScalarMap[str, str]
+    updated_index: int
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., updated_index: _Optional[int] = ...) -> None: ...
 
 class GetAccountResponse(_message.Message):
     __slots__ = ("account", "index", "age_ms")
@@ -88,18 +367,29 @@ class GetAccountResponse(_message.Message):
     def __init__(self, account: _Optional[_Union[Account, _Mapping]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ListAccountsRequest(_message.Message):
-    __slots__ = ("after", "limit", "system", "read", "at_index")
+    __slots__ = ("after", "limit", "system", "read", "at_index", "prefix", "labels")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
     AT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
     after: str
     limit: int
     system: bool
     read: _bank_pb2.ReadOptions
     at_index: int
-    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ...) -> None: ...
+    prefix: str
+    labels: _containers.ScalarMap[str, str]
+    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ListAccountsResponse(_message.Message):
     __slots__ = ("accounts", "more", "index", "age_ms", "next_after")
@@ -116,7 +406,7 @@ class ListAccountsResponse(_message.Message):
     def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
-    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix")
+    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     SINCE_NS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_NS_FIELD_NUMBER: _ClassVar[int]
@@ -129,6 +419,10 @@ class ListTransfersRequest(_message.Message):
     READ_FIELD_NUMBER: _ClassVar[int]
     WITH_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_SUFFIX_FIELD_NUMBER: _ClassVar[int]
+    KINDS_FIELD_NUMBER: _ClassVar[int]
+    REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_MIN_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_MAX_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     since_ns: int
     until_ns: int
@@ -141,7 +435,11 @@ class ListTransfersRequest(_message.Message):
     read: _bank_pb2.ReadOptions
     with_suffix: bool
     page_token_suffix: str
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ...) -> None: ...
+    kinds: _containers.RepeatedScalarFieldContainer[str]
+    reference: str
+    value_date_min: str
+    value_date_max: str
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ...) -> None: ...
 
 class ListTransfersResponse(_message.Message):
     __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance")
@@ -158,7 +456,21 @@ class ListTransfersResponse(_message.Message):
     def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ...) -> None: ...
 
 class Transfer(_message.Message):
-    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing")
+    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class AccountLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     CLIENT_TX_ID_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
@@ -172,6 +484,30 @@ class Transfer(_message.Message):
     REVERSES_FIELD_NUMBER: _ClassVar[int]
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    LEG_FIELD_NUMBER: _ClassVar[int]
+    LEGS_FIELD_NUMBER: _ClassVar[int]
+    ASKED_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    SWEEP_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    REVERSED_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    CEILING_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
+    EXIST_OK_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_MIN_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_MAX_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_MIN_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_MAX_FIELD_NUMBER: _ClassVar[int]
+    IS_DEFAULT_FIELD_NUMBER: _ClassVar[int]
     client_tx_id: str
     source: str
     target: str
@@ -185,10 +521,34 @@ class Transfer(_message.Message):
     reverses: str
     balance: int
     missing: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ...) -> None: ...
+    reason: str
+    currency: str
+    exponent: int
+    value_date: str
+    labels: _containers.ScalarMap[str, str]
+    caller: str
+    leg: int
+    legs: int
+    asked: int
+    up_to: bool
+    sweep: bool
+    force: bool
+    reversed: int
+    kind: str
+    floor: int
+    ceiling: int
+    state: str
+    account_labels: _containers.ScalarMap[str, str]
+    exist_ok: bool
+    balance_min: int
+    balance_max: int
+    available_min: int
+    available_max: int
+    is_default: bool
+    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
-    __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix")
+    __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -196,6 +556,7 @@ class ListChangesRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     WITH_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_SUFFIX_FIELD_NUMBER: _ClassVar[int]
+    KINDS_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     after: str
     limit: int
@@ -203,7 +564,8 @@ class ListChangesRequest(_message.Message):
     wait_ms: int
     with_suffix: bool
     after_suffix: str
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ...) -> None: ...
+    kinds: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
     __slots__ = ("changes", "position", "more", "index", "age_ms")

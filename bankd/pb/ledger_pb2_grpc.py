@@ -64,6 +64,26 @@ class LedgerServiceStub(object):
                 request_serializer=bankd_dot_pb_dot_ledger__pb2.ListChangesRequest.SerializeToString,
                 response_deserializer=bankd_dot_pb_dot_ledger__pb2.ListChangesResponse.FromString,
                 _registered_method=True)
+        self.SubmitTransactions = channel.unary_unary(
+                '/bank.v1.LedgerService/SubmitTransactions',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsResponse.FromString,
+                _registered_method=True)
+        self.GetTransaction = channel.unary_unary(
+                '/bank.v1.LedgerService/GetTransaction',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.GetTransactionRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.GetTransactionResponse.FromString,
+                _registered_method=True)
+        self.ListCurrencies = channel.unary_unary(
+                '/bank.v1.LedgerService/ListCurrencies',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.ListCurrenciesRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.ListCurrenciesResponse.FromString,
+                _registered_method=True)
+        self.SumBalances = channel.unary_unary(
+                '/bank.v1.LedgerService/SumBalances',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.FromString,
+                _registered_method=True)
 
 
 class LedgerServiceServicer(object):
@@ -113,6 +133,35 @@ class LedgerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SubmitTransactions(self, request, context):
+        """Makes transactions, exactly once for each tx_id. They take effect in order, each on its own, and each with all of its legs or
+        none. It needs cluster version 7.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetTransaction(self, request, context):
+        """All rows of one transaction. NOT_FOUND means: not committed as of now.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListCurrencies(self, request, context):
+        """All currencies of the bank.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SumBalances(self, request, context):
+        """The sum of some or all balances, for each currency, at one log index.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LedgerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -145,6 +194,26 @@ def add_LedgerServiceServicer_to_server(servicer, server):
                     servicer.WatchChanges,
                     request_deserializer=bankd_dot_pb_dot_ledger__pb2.ListChangesRequest.FromString,
                     response_serializer=bankd_dot_pb_dot_ledger__pb2.ListChangesResponse.SerializeToString,
+            ),
+            'SubmitTransactions': grpc.unary_unary_rpc_method_handler(
+                    servicer.SubmitTransactions,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsResponse.SerializeToString,
+            ),
+            'GetTransaction': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTransaction,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.GetTransactionRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.GetTransactionResponse.SerializeToString,
+            ),
+            'ListCurrencies': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListCurrencies,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.ListCurrenciesRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.ListCurrenciesResponse.SerializeToString,
+            ),
+            'SumBalances': grpc.unary_unary_rpc_method_handler(
+                    servicer.SumBalances,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -309,6 +378,114 @@ class LedgerService(object):
             '/bank.v1.LedgerService/WatchChanges',
             bankd_dot_pb_dot_ledger__pb2.ListChangesRequest.SerializeToString,
             bankd_dot_pb_dot_ledger__pb2.ListChangesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SubmitTransactions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/SubmitTransactions',
+            bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.SubmitTransactionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTransaction(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/GetTransaction',
+            bankd_dot_pb_dot_ledger__pb2.GetTransactionRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.GetTransactionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListCurrencies(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/ListCurrencies',
+            bankd_dot_pb_dot_ledger__pb2.ListCurrenciesRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.ListCurrenciesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SumBalances(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/SumBalances',
+            bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.FromString,
             options,
             channel_credentials,
             insecure,

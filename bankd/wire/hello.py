@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
@@ -59,6 +59,7 @@ class Feature(IntFlag):
     REVERSAL = 8  # references of transfers, and reversals
     HISTORY = 16  # the calls ListTransfers and ListChanges
     CLOCK = 32  # the messages with which nodes compare their wall clocks
+    TRANSACTIONS = 64  # the calls and fields for transactions, currencies, settings of accounts, and kinds of rows
 
 
 NO_FEATURES: Final = Feature(0)
@@ -67,6 +68,7 @@ COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
     CLUSTER_VERSION_FIRST: NO_FEATURES,
     MEMOS_SINCE: Feature.MEMO,
     REVERSALS_SINCE: Feature.REVERSAL,
+    TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
 }
 
 

@@ -20,6 +20,10 @@ class Method(IntEnum):
     LIST_ACCOUNTS = 7
     LIST_TRANSFERS = 8
     LIST_CHANGES = 9
+    SUBMIT_TRANSACTIONS = 10
+    GET_TRANSACTION = 11
+    LIST_CURRENCIES = 12
+    SUM_BALANCES = 13
 
     # bankd.cluster.v1.ClusterService
     GET_NODE_STATUS = 16
@@ -37,6 +41,6 @@ class Method(IntEnum):
 
 
 METHODS: Final = frozenset(map(int, Method))  # a frame may have any other number, too
-WRITES: Final = frozenset({Method.CREATE_ACCOUNT, Method.TRANSFER, Method.SUBMIT_TRANSFERS})
+WRITES: Final = frozenset({Method.CREATE_ACCOUNT, Method.TRANSFER, Method.SUBMIT_TRANSFERS, Method.SUBMIT_TRANSACTIONS})
 
 RAFT: Final = Method.RAFT  # of every message between nodes: a global is faster than a member of an enum

@@ -10,8 +10,21 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import BY_NAME, NO_VALUES, ValueColumns, Values
-from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId, frozen
+from bankd.core.columns import NO_VALUES, STORED, ValueColumns, Values
+from bankd.types import (
+    DEFAULT_CURRENCY,
+    NO_CEILING,
+    AccountId,
+    AccountState,
+    Currency,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TransferStatus,
+    TxId,
+    frozen,
+)
 
 
 @attrs.frozen
@@ -78,7 +91,7 @@ def concatenate(batches: Sequence[SubmitTransfers]) -> SubmitTransfers:
         return batches[0]
     tx_ids, sources, targets, amounts = map(_join, zip(*map(_REQUIRED, batches), strict=True))
     optional = {
-        name: _join([batch.optional.get(name) or [BY_NAME[name].empty] * len(batch) for batch in batches])
+        name: _join([batch.optional.get(name) or [STORED[name].empty] * len(batch) for batch in batches])
         for name in {name: None for batch in batches if batch.optional for name in batch.optional}
     }
     return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
@@ -88,12 +101,65 @@ def _join(parts: Iterable[Sequence[Any]]) -> list[Any]:
     return list(chain.from_iterable(parts))
 
 
+@frozen
+class Leg:
+    """One step of a transaction, in the shape of the row that will record it.
+
+    A leg with one account has it in `source`. Only a transfer has a target and an amount. All else is in `values`, by
+    the names in `core.columns`.
+    """
+
+    kind: LegKind
+    source: AccountId = AccountId("")
+    target: AccountId = AccountId("")
+    amount: int = 0
+    values: Values = attrs.field(default=NO_VALUES, hash=False)
+
+
+@frozen
+class Transaction:
+    """Legs that take effect together, or not at all.
+
+    `values` may have a memo, a reference, a value date and labels. Each leg gets those that it does not have itself.
+    """
+
+    tx_id: TxId
+    legs: Sequence[Leg]
+    values: Values = NO_VALUES
+
+    @property
+    def row_ids(self) -> list[TxId]:
+        """The ids of its rows: its own, and then those of its legs if there are several."""
+        return row_ids(self.tx_id, len(self.legs))
+
+
+def row_ids(tx_id: TxId, legs: int) -> list[TxId]:
+    """Return the ids of the rows of a transaction with so many legs (K23)."""
+    return [tx_id, *[TxId(f"{tx_id}#{leg}") for leg in range(1, legs + 1)]] if legs > 1 else [tx_id]
+
+
+@frozen
+class SubmitTransactions:
+    """Transactions that take effect in order. A refused one does not stop the others.
+
+    The last two fields do not come from the client, but from the node that checked its rights.
+    """
+
+    transactions: Sequence[Transaction]
+    caller: str = ""
+    unforced: frozenset[AccountId] = frozenset()  # `force` does not skip the rules of these accounts
+
+    @property
+    def leg_count(self) -> int:
+        return sum([len(transaction.legs) for transaction in self.transactions])
+
+
 @attrs.frozen
 class Unreadable:
     """Bytes in a committed entry that are not a command. All nodes refuse them in the same way (K14)."""
 
 
-Command = CreateAccount | SubmitTransfers | Unreadable
+Command = CreateAccount | SubmitTransfers | SubmitTransactions | Unreadable
 
 
 @attrs.frozen
@@ -123,10 +189,11 @@ class RowDetail:
 
     index: LogIndex
     time_ns: TimeNs
-    available: int | None = None  # insufficient funds: the source's balance; invalid reversal: what was left to reverse
+    available: int | None = None  # for the reasons in `state.transfers.WITH_AVAILABLE`
     differs: tuple[str, ...] = ()  # id conflict: the fields that differ, such as "amount"
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
+    reason: Reason | None = None  # if it says more than the status
 
 
 @frozen
@@ -140,6 +207,33 @@ class TransfersDone:
     time_ns: TimeNs
     outcomes: bytes
     details: Mapping[int, RowDetail]
+    currencies: tuple[Currency, ...] = ()  # those that the batch named, as far as the bank has them
+
+
+@frozen
+class TransactionDone:
+    """The outcome of one transaction. `index` and `time_ns` are those of the first outcome.
+
+    `reason` is None for an id conflict. Then `differs` names the fields, and nothing was recorded.
+    """
+
+    reason: Reason | None
+    index: LogIndex
+    time_ns: TimeNs
+    leg: int = 0  # the one that has the cause, from 1 on; 0: none, or the transaction as a whole
+    available: int | None = None  # these four as in RowDetail
+    missing: tuple[AccountId, ...] = ()
+    differs: tuple[str, ...] = ()
+    repeated: bool = False
+    amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to`: what each leg moved
+
+
+@frozen
+class TransactionsDone:
+    """The answer to `SubmitTransactions`: one outcome for each transaction."""
+
+    outcomes: Sequence[TransactionDone]
+    currencies: tuple[Currency, ...] = ()  # those that the transactions named, as far as the bank has them
 
 
 @attrs.frozen
@@ -147,12 +241,12 @@ class Malformed:
     """The command as a whole is invalid. Nothing changed."""
 
 
-Outcome = AccountCreated | RequestConflict | TransfersDone | Malformed
+Outcome = AccountCreated | RequestConflict | TransfersDone | TransactionsDone | Malformed
 
 
 @attrs.frozen
 class TransferRecord:
-    """A recorded transfer."""
+    """A row of the history: a transfer, or another `kind` of leg. An account that it does not name is empty."""
 
     tx_id: TxId
     source: AccountId
@@ -166,6 +260,14 @@ class TransferRecord:
     reversed: int = 0  # how much of it later transfers have returned
     reversals: tuple[TxId, ...] = ()  # these transfers
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
+    reason: Reason = attrs.Factory(lambda own: Reason(own.status), takes_self=True)
+    # That of its amounts: the one that it names, or for an update or a check that of its account. A code that the bank
+    # does not have comes with the exponent 2.
+    currency: Currency = DEFAULT_CURRENCY
+
+    @property
+    def kind(self) -> LegKind:
+        return LegKind(self.optional.get("kind", LegKind.TRANSFER))
 
     @property
     def reverses(self) -> str:
@@ -176,10 +278,16 @@ class TransferRecord:
 
 @attrs.frozen
 class AccountRecord:
-    """An account."""
+    """An account. Its settings are always the present ones."""
 
     account: AccountId
     balance: int
     initial_balance: int
     created_index: LogIndex
     created_ns: TimeNs
+    currency: Currency = DEFAULT_CURRENCY
+    floor: int = 0
+    ceiling: int = NO_CEILING
+    state: AccountState = AccountState.OPEN
+    labels: str = ""  # packed (`core.labels`)
+    updated_index: LogIndex = LogIndex(0)  # of its last update; 0: it had none

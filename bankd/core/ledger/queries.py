@@ -6,7 +6,7 @@ The replica decides how fresh the state must be, and when a query may run.
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
-from bankd.types import AccountId, LogIndex, TxId, frozen
+from bankd.types import DEFAULT_CURRENCY, AccountId, Currency, LegKind, LogIndex, TxId, frozen
 
 
 @frozen
@@ -17,6 +17,25 @@ class GetBalance:
 @attrs.frozen
 class GetTransfer:
     tx_id: TxId
+
+
+@attrs.frozen
+class GetTransaction:
+    tx_id: TxId  # of a transaction, of one of its legs, or of a transfer
+
+
+@attrs.frozen
+class ListCurrencies:
+    pass
+
+
+@attrs.frozen(eq=False)  # equal questions must not share a sum, because the later one may need a later state
+class SumBalances:
+    """The sum, for each currency, of the balances that `ListAccounts` would list with these conditions."""
+
+    prefix: str = ""
+    labels: str = ""
+    system: bool = False
 
 
 @attrs.frozen
@@ -32,6 +51,8 @@ class ListAccounts:
     limit: int = 100
     system: bool = False
     at_index: int = 0  # as they were right after this log index; 0: as they are
+    prefix: str = ""  # of their ids
+    labels: str = ""  # that they have now, packed (`core.labels`)
 
 
 @attrs.frozen
@@ -68,6 +89,10 @@ class ListTransfers:
     limit: int = 100
     position: Position | None = None  # None: the first page
     mark: Mark | None = None  # that came with the position
+    kinds: tuple[LegKind, ...] = ()  # empty: only transfers
+    reference: str = ""  # exactly this one
+    value_date_min: str = ""  # with either, only rows that have a value date
+    value_date_max: str = ""
 
 
 @attrs.frozen(order=True)
@@ -89,19 +114,56 @@ class ListChanges:
     account: AccountId | None = None  # None: of any
     limit: int = 100
     mark: Mark | None = None  # that came with `after`
+    kinds: tuple[LegKind, ...] = ()  # of rows; empty: only transfers
 
 
-Query = GetBalance | GetTransfer | GetAccount | ListAccounts | ListTransfers | ListChanges
+Query = (
+    GetBalance
+    | GetTransfer
+    | GetTransaction
+    | ListCurrencies
+    | SumBalances
+    | GetAccount
+    | ListAccounts
+    | ListTransfers
+    | ListChanges
+)
 
 
 @frozen
 class BalanceFound:
     balance: int
+    currency: Currency = DEFAULT_CURRENCY
 
 
 @attrs.frozen
 class TransferFound:
     record: TransferRecord
+
+
+@attrs.frozen
+class TransactionFound:
+    rows: tuple[TransferRecord, ...]  # the header, if there are several legs, and then each leg
+
+
+@attrs.frozen
+class CurrenciesFound:
+    currencies: tuple[Currency, ...]  # the default one first
+
+
+@attrs.frozen
+class BalanceSum:
+    currency: Currency
+    balance: int  # may pass 64 bits
+    accounts: int
+
+
+@attrs.frozen
+class SumsFound:
+    """The sums as of `index`, for each currency that one of the accounts has."""
+
+    sums: tuple[BalanceSum, ...]
+    index: LogIndex
 
 
 @attrs.frozen
@@ -113,7 +175,7 @@ class AccountFound:
 class AccountsPage:
     records: tuple[AccountRecord, ...]
     more: bool
-    next_after: str = ""  # with `at_index`, if there are more: the `after` of the next page. This one may be empty
+    next_after: str = ""  # with `at_index` or labels, if more follow: the next `after`. This page may be empty
 
 
 @attrs.frozen
@@ -161,5 +223,15 @@ class OtherHistory:
 
 
 Answer = (
-    BalanceFound | TransferFound | AccountFound | AccountsPage | TransfersPage | ChangesPage | NotFound | OtherHistory
+    BalanceFound
+    | TransferFound
+    | TransactionFound
+    | CurrenciesFound
+    | SumsFound
+    | AccountFound
+    | AccountsPage
+    | TransfersPage
+    | ChangesPage
+    | NotFound
+    | OtherHistory
 )

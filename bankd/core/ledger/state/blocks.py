@@ -10,8 +10,11 @@ in the head. Transfers name accounts by these numbers. Entries name their first 
 
 If there are history files, they have the requests and the transfers before the first ones here.
 
+A bank that uses nothing of cluster version 7 has the defaults in all fields that came with it, and so the same blocks
+as before.
+
 Invariant: the columns of a block have equal lengths, except `available` and `unknown_pairs`, which have one value for
-each row with a status that needs it, and the optional columns.
+each row that needs it, and the optional columns.
 """
 
 from array import array
@@ -22,9 +25,9 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.columns import NO_VALUES
-from bankd.types import AccountId, LogIndex, TimeNs, TxId
+from bankd.types import DEFAULT_CURRENCY, NO_CEILING, AccountId, AccountState, Currency, LogIndex, TimeNs, TxId
 
-# A block of so many rows has less than 512 KiB even with the longest ids and texts, and usually 25 KB. Making and
+# A block of so many rows has less than 1 MiB even with the longest ids and texts, and usually 25 KB. Making and
 # encoding one takes 0.2 ms, which hardly delays a commit.
 ROWS_MAX: Final = 512
 
@@ -53,10 +56,29 @@ class StateHead:
     requests: int  # history files included
     entries: int  # rows of EntryRows
     transfers: int  # likewise
+    currencies: tuple[Currency, ...] = (DEFAULT_CURRENCY,)  # by number; the default one first
 
     @property
     def rows(self) -> int:
         return self.accounts + self.requests + self.entries + self.transfers
+
+
+@attrs.frozen
+class SettingsRows:
+    """The currencies and the settings of the accounts of one block."""
+
+    currencies: "array[int]"  # numbers
+    floors: list[int]
+    ceilings: list[int]
+    states: list[AccountState]
+    labels: list[str]  # packed (`core.labels`)
+    updated_indexes: "array[int]"  # 0: it had no update
+
+    @classmethod
+    def defaults(cls, rows: int) -> "SettingsRows":
+        """Return those of so many accounts that `CreateAccount` has opened."""
+        zeros, states = [0] * rows, [AccountState.OPEN] * rows
+        return cls(array("H", zeros), zeros, [NO_CEILING] * rows, states, [""] * rows, array("Q", zeros))
 
 
 @attrs.frozen
@@ -66,6 +88,7 @@ class AccountRows:
     initial_balances: "array[int]"
     created_indexes: "array[int]"
     created_times: "array[int]"
+    settings: SettingsRows | None = None  # None: all have the defaults
 
 
 @unique
@@ -103,15 +126,15 @@ class EntryRows:
 
 @attrs.define  # not frozen, which would triple the cost: each log entry makes one
 class TransferRows:
-    """Recorded transfers: those that one log entry adds, or a block of a frozen state."""
+    """Rows of the history: those that one log entry adds, or a block of a frozen state."""
 
     ids: Sequence[TxId]
-    sources: "array[int]"  # account numbers; 0: no account had this id
+    sources: "array[int]"  # account numbers; 0: no account had this id, or the row names none
     targets: "array[int]"
     amounts: "array[int]"
-    statuses: bytes  # one TransferStatus for each row
+    statuses: bytes  # one Reason for each row
     available: "array[int]"  # for each row with a status in WITH_AVAILABLE: see `RowDetail`
-    unknown_pairs: list[tuple[AccountId, AccountId]]  # for each row with COMMITTED_INVALID_ACCOUNT: both ids
+    unknown_pairs: list[tuple[AccountId, AccountId]]  # for each of `transfers.named_rows`: both ids, or ""
     # The optional columns in which a row has a value, by name. Each has its values by row of this block, in order.
     optional: Mapping[str, Mapping[int, Any]] = NO_VALUES
 

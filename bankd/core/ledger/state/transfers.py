@@ -37,15 +37,17 @@ from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack, named
 from bankd.core.ledger.state.sparse_column import SparseColumn
 from bankd.core.ledger.state.transfer_index import TransferIndex
-from bankd.types import REVERSALS_MAX, AccountId, LogIndex, TimeNs, TransferStatus, TxId
+from bankd.types import REVERSALS_MAX, AccountId, LogIndex, Reason, TimeNs, TransferStatus, TxId
 
 # No transfer can name `@opening` (K5), so its number is free to mean "no such account".
 NO_ACCOUNT: Final = OPENING_NUMBER
 
-# The statuses of rows for which `available` is recorded.
+# The reasons of rows for which `available` is recorded, and what it is then.
 WITH_AVAILABLE: Final = (
-    int(TransferStatus.COMMITTED_INSUFFICIENT_FUNDS),
-    int(TransferStatus.COMMITTED_INVALID_REVERSAL),
+    int(Reason.INSUFFICIENT_FUNDS),  # the source's balance above its floor, at least 0
+    int(Reason.INVALID_REVERSAL),  # what was left to reverse
+    int(Reason.CEILING_EXCEEDED),  # the target's room below its ceiling, at least 0
+    int(Reason.CHECK_FAILED),  # the value that was found, which may be negative
 )
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
@@ -363,6 +365,14 @@ def missing_accounts(pair: tuple[AccountId, AccountId], source: int, target: int
     if NO_ACCOUNT not in (source, target):
         return ()
     return tuple([id_ for id_, number in zip(pair, (source, target), strict=True) if number == NO_ACCOUNT])
+
+
+def named_rows(statuses: bytes | bytearray, sources: Sequence[int], targets: Sequence[int]) -> list[int]:
+    """Return the rows that store the ids of their accounts: the refused ones that lack an account number."""
+    if statuses.count(_OK) == len(statuses):
+        return []
+    rows = enumerate(zip(statuses, sources, targets, strict=True))
+    return [row for row, (status, source, target) in rows if status != _OK and NO_ACCOUNT in (source, target)]
 
 
 def places(statuses: bytes | bytearray, *wanted: int) -> list[int]:

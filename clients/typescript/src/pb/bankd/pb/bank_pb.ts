@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file bankd/pb/bank.proto.
  */
 export const file_bankd_pb_bank: GenFile = /*@__PURE__*/
-  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIlUKEkdldEJhbGFuY2VSZXNwb25zZRIUCgdiYWxhbmNlGAEgASgDSACIAQESDQoFaW5kZXgYAiABKAQSDgoGYWdlX21zGAMgASgEQgoKCF9iYWxhbmNlIsEBCg9UcmFuc2ZlclJlcXVlc3QSIAoEZnJvbRgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEh4KAnRvGAIgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDgoGYW1vdW50GAMgASgDEikKDGNsaWVudF90eF9pZBgEIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZBIMCgRtZW1vGAUgASgJEhEKCXJlZmVyZW5jZRgGIAEoCRIQCghyZXZlcnNlcxgHIAEoCSK1AQoQVHJhbnNmZXJSZXNwb25zZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg8KB21lc3NhZ2UYAiABKAkSDQoFaW5kZXgYAyABKAQSDwoHdGltZV9ucxgEIAEoBhIWCglhdmFpbGFibGUYBSABKANIAIgBARIPCgdtaXNzaW5nGAYgAygJEhAKCHJlcGVhdGVkGAcgASgIQgwKCl9hdmFpbGFibGUiaQoYR2V0VHJhbnNmZXJTdGF0dXNSZXF1ZXN0EikKDGNsaWVudF90eF9pZBgBIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZBIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucyL6AgoZR2V0VHJhbnNmZXJTdGF0dXNSZXNwb25zZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg8KB21lc3NhZ2UYAiABKAkSDQoFaW5kZXgYAyABKAQSDwoHdGltZV9ucxgEIAEoBhIWCglhdmFpbGFibGUYBSABKANIAIgBARIgCgRmcm9tGAYgASgLMhIuYmFuay52MS5BY2NvdW50SWQSHgoCdG8YByABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIOCgZhbW91bnQYCCABKAMSEgoKcmVhZF9pbmRleBgJIAEoBBIOCgZhZ2VfbXMYCiABKAQSDAoEbWVtbxgLIAEoCRIRCglyZWZlcmVuY2UYDCABKAkSEAoIcmV2ZXJzZXMYDSABKAkSEAoIcmV2ZXJzZWQYDiABKAMSEQoJcmV2ZXJzYWxzGA8gAygJEg8KB21pc3NpbmcYECADKAlCDAoKX2F2YWlsYWJsZSquAQoOVHJhbnNmZXJTdGF0dXMSCwoHVU5LTk9XThAAEhAKDENPTU1JVFRFRF9PSxABEiAKHENPTU1JVFRFRF9JTlNVRkZJQ0lFTlRfRlVORFMQAhIdChlDT01NSVRURURfSU5WQUxJRF9BQ0NPVU5UEAMSHAoYQ09NTUlUVEVEX0xJTUlUX0VYQ0VFREVEEAQSHgoaQ09NTUlUVEVEX0lOVkFMSURfUkVWRVJTQUwQBSpNCghSZWFkTW9kZRIQCgxMSU5FQVJJWkFCTEUQABIJCgVMRUFTRRABEgsKB0JPVU5ERUQQAhIMCghBVF9MRUFTVBADEgkKBVNUQUxFEAQywQIKC0JhbmtTZXJ2aWNlEk4KDUNyZWF0ZUFjY291bnQSHS5iYW5rLnYxLkNyZWF0ZUFjY291bnRSZXF1ZXN0Gh4uYmFuay52MS5DcmVhdGVBY2NvdW50UmVzcG9uc2USRQoKR2V0QmFsYW5jZRIaLmJhbmsudjEuR2V0QmFsYW5jZVJlcXVlc3QaGy5iYW5rLnYxLkdldEJhbGFuY2VSZXNwb25zZRI/CghUcmFuc2ZlchIYLmJhbmsudjEuVHJhbnNmZXJSZXF1ZXN0GhkuYmFuay52MS5UcmFuc2ZlclJlc3BvbnNlEloKEUdldFRyYW5zZmVyU3RhdHVzEiEuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QaIi5iYW5rLnYxLkdldFRyYW5zZmVyU3RhdHVzUmVzcG9uc2VCFFoSYmFua2NsdXN0ZXIvYmFua3YxYgZwcm90bzM");
+  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIosBChJHZXRCYWxhbmNlUmVzcG9uc2USFAoHYmFsYW5jZRgBIAEoA0gAiAEBEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBBIQCghjdXJyZW5jeRgEIAEoCRIVCghleHBvbmVudBgFIAEoDUgBiAEBQgoKCF9iYWxhbmNlQgsKCV9leHBvbmVudCLTAQoPVHJhbnNmZXJSZXF1ZXN0EiAKBGZyb20YASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgCIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgDIAEoAxIpCgxjbGllbnRfdHhfaWQYBCABKAsyEy5iYW5rLnYxLkNsaWVudFR4SWQSDAoEbWVtbxgFIAEoCRIRCglyZWZlcmVuY2UYBiABKAkSEAoIcmV2ZXJzZXMYByABKAkSEAoIY3VycmVuY3kYCCABKAki+wEKEFRyYW5zZmVyUmVzcG9uc2USJwoGc3RhdHVzGAEgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEg8KB3RpbWVfbnMYBCABKAYSFgoJYXZhaWxhYmxlGAUgASgDSACIAQESDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAkSEAoIY3VycmVuY3kYCSABKAkSFQoIZXhwb25lbnQYCiABKA1IAYgBAUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCJpChhHZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QSKQoMY2xpZW50X3R4X2lkGAEgASgLMhMuYmFuay52MS5DbGllbnRUeElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIqoFChlHZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlEicKBnN0YXR1cxgBIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDwoHbWVzc2FnZRgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEhYKCWF2YWlsYWJsZRgFIAEoA0gAiAEBEiAKBGZyb20YBiABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgHIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgIIAEoAxISCgpyZWFkX2luZGV4GAkgASgEEg4KBmFnZV9tcxgKIAEoBBIMCgRtZW1vGAsgASgJEhEKCXJlZmVyZW5jZRgMIAEoCRIQCghyZXZlcnNlcxgNIAEoCRIQCghyZXZlcnNlZBgOIAEoAxIRCglyZXZlcnNhbHMYDyADKAkSDwoHbWlzc2luZxgQIAMoCRIOCgZyZWFzb24YESABKAkSEAoIY3VycmVuY3kYEiABKAkSFQoIZXhwb25lbnQYEyABKA1IAYgBARISCgp2YWx1ZV9kYXRlGBQgASgJEj4KBmxhYmVscxgVIAMoCzIuLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXNwb25zZS5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYFiABKAkSCwoDbGVnGBcgASgNEgwKBGxlZ3MYGCABKA0SDQoFYXNrZWQYGSABKAMSDQoFdXBfdG8YGiABKAgSDQoFc3dlZXAYGyABKAgSDQoFZm9yY2UYHCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCquAQoOVHJhbnNmZXJTdGF0dXMSCwoHVU5LTk9XThAAEhAKDENPTU1JVFRFRF9PSxABEiAKHENPTU1JVFRFRF9JTlNVRkZJQ0lFTlRfRlVORFMQAhIdChlDT01NSVRURURfSU5WQUxJRF9BQ0NPVU5UEAMSHAoYQ09NTUlUVEVEX0xJTUlUX0VYQ0VFREVEEAQSHgoaQ09NTUlUVEVEX0lOVkFMSURfUkVWRVJTQUwQBSpNCghSZWFkTW9kZRIQCgxMSU5FQVJJWkFCTEUQABIJCgVMRUFTRRABEgsKB0JPVU5ERUQQAhIMCghBVF9MRUFTVBADEgkKBVNUQUxFEAQywQIKC0JhbmtTZXJ2aWNlEk4KDUNyZWF0ZUFjY291bnQSHS5iYW5rLnYxLkNyZWF0ZUFjY291bnRSZXF1ZXN0Gh4uYmFuay52MS5DcmVhdGVBY2NvdW50UmVzcG9uc2USRQoKR2V0QmFsYW5jZRIaLmJhbmsudjEuR2V0QmFsYW5jZVJlcXVlc3QaGy5iYW5rLnYxLkdldEJhbGFuY2VSZXNwb25zZRI/CghUcmFuc2ZlchIYLmJhbmsudjEuVHJhbnNmZXJSZXF1ZXN0GhkuYmFuay52MS5UcmFuc2ZlclJlc3BvbnNlEloKEUdldFRyYW5zZmVyU3RhdHVzEiEuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QaIi5iYW5rLnYxLkdldFRyYW5zZmVyU3RhdHVzUmVzcG9uc2VCFFoSYmFua2NsdXN0ZXIvYmFua3YxYgZwcm90bzM");
 
 /**
  * @generated from message bank.v1.AccountId
@@ -214,6 +214,20 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
    * @generated from field: uint64 age_ms = 3;
    */
   ageMs: bigint;
+
+  /**
+   * its code; empty: the default currency, which has none yet
+   *
+   * @generated from field: string currency = 4;
+   */
+  currency: string;
+
+  /**
+   * decimals of the currency; absent: 2
+   *
+   * @generated from field: optional uint32 exponent = 5;
+   */
+  exponent?: number;
 };
 
 /**
@@ -269,6 +283,13 @@ export type TransferRequest = Message<"bank.v1.TransferRequest"> & {
    * @generated from field: string reverses = 7;
    */
   reverses: string;
+
+  /**
+   * code of the currency that both accounts have; empty: the default currency
+   *
+   * @generated from field: string currency = 8;
+   */
+  currency: string;
 };
 
 /**
@@ -309,7 +330,7 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
   timeNs: bigint;
 
   /**
-   * INSUFFICIENT_FUNDS: the balance found; INVALID_REVERSAL: what was left to reverse; minor units
+   * INSUFFICIENT_FUNDS: the balance found above the floor; INVALID_REVERSAL: what was left to reverse; minor units
    *
    * @generated from field: optional int64 available = 5;
    */
@@ -328,6 +349,27 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
    * @generated from field: bool repeated = 7;
    */
   repeated: boolean;
+
+  /**
+   * of a refusal, if it says more than the status, such as ACCOUNT_FROZEN; see docs/guarantees.md
+   *
+   * @generated from field: string reason = 8;
+   */
+  reason: string;
+
+  /**
+   * the currency that the request named, if the bank has it
+   *
+   * @generated from field: string currency = 9;
+   */
+  currency: string;
+
+  /**
+   * its decimals; absent: 2
+   *
+   * @generated from field: optional uint32 exponent = 10;
+   */
+  exponent?: number;
 };
 
 /**
@@ -390,7 +432,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   timeNs: bigint;
 
   /**
-   * INSUFFICIENT_FUNDS: the balance found; INVALID_REVERSAL: what was left to reverse; minor units
+   * INSUFFICIENT_FUNDS: the balance found above the floor; INVALID_REVERSAL: what was left to reverse; minor units
    *
    * @generated from field: optional int64 available = 5;
    */
@@ -468,6 +510,88 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
    * @generated from field: repeated string missing = 16;
    */
   missing: string[];
+
+  /**
+   * The fields from here on need cluster version 7.
+   *
+   * as in TransferResponse
+   *
+   * @generated from field: string reason = 17;
+   */
+  reason: string;
+
+  /**
+   * its code; empty: the default currency, which has none yet
+   *
+   * @generated from field: string currency = 18;
+   */
+  currency: string;
+
+  /**
+   * decimals of the currency; absent: 2
+   *
+   * @generated from field: optional uint32 exponent = 19;
+   */
+  exponent?: number;
+
+  /**
+   * as in 2026-11-30; empty: it has none
+   *
+   * @generated from field: string value_date = 20;
+   */
+  valueDate: string;
+
+  /**
+   * of its transaction
+   *
+   * @generated from field: map<string, string> labels = 21;
+   */
+  labels: { [key: string]: string };
+
+  /**
+   * the authenticated caller that first sent it; empty: not known
+   *
+   * @generated from field: string caller = 22;
+   */
+  caller: string;
+
+  /**
+   * its place in a transaction of several legs, from 1 on; otherwise 0
+   *
+   * @generated from field: uint32 leg = 23;
+   */
+  leg: number;
+
+  /**
+   * how many legs that transaction has; otherwise 0
+   *
+   * @generated from field: uint32 legs = 24;
+   */
+  legs: number;
+
+  /**
+   * with up_to: the most that it was to move, minor units
+   *
+   * @generated from field: int64 asked = 25;
+   */
+  asked: bigint;
+
+  /**
+   * these three as in TransferLeg
+   *
+   * @generated from field: bool up_to = 26;
+   */
+  upTo: boolean;
+
+  /**
+   * @generated from field: bool sweep = 27;
+   */
+  sweep: boolean;
+
+  /**
+   * @generated from field: bool force = 28;
+   */
+  force: boolean;
 };
 
 /**
@@ -506,7 +630,7 @@ export enum TransferStatus {
   COMMITTED_INVALID_ACCOUNT = 3,
 
   /**
-   * a balance would have left the 64-bit range
+   * a balance would have left the 64-bit range, or what `reason` names
    *
    * @generated from enum value: COMMITTED_LIMIT_EXCEEDED = 4;
    */
@@ -600,7 +724,8 @@ export const BankService: GenService<{
     output: typeof TransferResponseSchema;
   },
   /**
-   * The outcome of a transfer. NOT_FOUND means: not committed as of now.
+   * The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id is that of a
+   * transaction or of another kind of leg, which LedgerService.GetTransaction reads.
    *
    * @generated from rpc bank.v1.BankService.GetTransferStatus
    */

@@ -1,0 +1,36 @@
+"""Pack labels into one text, which is how rows and accounts store them (K32).
+
+A text takes a fraction of the memory of a dict, never changes, and is equal for equal labels. The pairs are sorted by
+key. Two control characters separate them, which no valid key or value contains.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+PAIR_END: Final = "\x1e"
+KEY_END: Final = "\x1f"
+
+# A separator in a key or a value becomes another control character. So validation finds it, and it makes no new pair.
+_NO_SEPARATORS: Final = str.maketrans(PAIR_END + KEY_END, "\0\0")
+
+
+def pack_labels(labels: Mapping[str, str]) -> str:
+    """Return the text for these labels, which need not be valid. It is empty if there are none."""
+    pairs = [(key.translate(_NO_SEPARATORS), labels[key].translate(_NO_SEPARATORS)) for key in sorted(labels)]
+    return PAIR_END.join(map(KEY_END.join, pairs))
+
+
+def unpack_labels(packed: str) -> dict[str, str]:
+    pairs = [pair.partition(KEY_END) for pair in packed.split(PAIR_END)] if packed else ()
+    return {key: value for key, _, value in pairs}
+
+
+def update_labels(packed: str, changes: str) -> str:
+    """Return the labels after an update. A change with an empty value removes its label."""
+    merged = unpack_labels(packed) | unpack_labels(changes)
+    return pack_labels({key: value for key, value in merged.items() if value})
+
+
+def has_labels(packed: str, wanted: str) -> bool:
+    """Whether all wanted pairs are among the labels."""
+    return not wanted or set(packed.split(PAIR_END)).issuperset(wanted.split(PAIR_END))

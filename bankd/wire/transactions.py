@@ -1,0 +1,143 @@
+"""Encode and decode transactions and their outcomes, for nodes and for clients.
+
+The fields of the legs in proto/ledger.proto have the names of the columns (`core.columns`). So a decoded leg has the
+fields that were set, under these names, and only labels need to be converted. As in `commands`, nothing is checked
+here: the ledger refuses what is invalid.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, cast
+
+from bankd.core.columns import STORED, Kind, Values
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction, TransactionDone, TransactionsDone
+from bankd.errors import ProtocolError
+from bankd.pb import ledger_pb2 as pb
+from bankd.types import AccountId, Currency, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
+from bankd.wire.protobuf import parse, to_message, to_value
+
+ID_CONFLICT: Final = "ID_CONFLICT"
+
+_KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
+_LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
+_OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
+_TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
+
+
+def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
+    return SubmitTransactions([decode_transaction(transaction) for transaction in request.transactions])
+
+
+def decode_transaction(message: pb.Transaction) -> Transaction:
+    values = {field.name: value for field, value in message.ListFields()}
+    tx_id, legs = values.pop("tx_id", ""), values.pop("legs", ())
+    return Transaction(TxId(tx_id), [_decode_leg(leg) for leg in legs], _packed(values))
+
+
+def _decode_leg(message: pb.Leg) -> Leg:
+    kind, values = LegKind.EMPTY, dict[str, Any]()  # no leg may have this kind, so one that names none is invalid
+    for field, value in message.ListFields():
+        if (name := field.name) in _OF_EVERY_KIND:
+            values[name] = value
+        else:
+            kind = _KINDS[name]
+            for inner, inner_value in value.ListFields():
+                values[inner.name] = inner_value
+    if kind is _TRANSFER:
+        return Leg(kind, values.pop("source", ""), values.pop("target", ""), values.pop("amount", 0), values)
+    return Leg(kind, values.pop("account", ""), values=_packed(values))
+
+
+def _packed(values: dict[str, Any]) -> Values:
+    for name in _LABELS.intersection(values):
+        values[name] = pack_labels(values[name])
+    return values
+
+
+def message_fields(values: Values) -> dict[str, Any]:
+    """Return the values of a leg or a row as keyword arguments for a message."""
+    return {name: unpack_labels(value) if name in _LABELS else value for name, value in values.items()}
+
+
+def transactions_request(transactions: Iterable[Transaction]) -> pb.SubmitTransactionsRequest:
+    """Encode transactions, which must be valid."""
+    request = pb.SubmitTransactionsRequest()
+    for transaction in transactions:
+        message = request.transactions.add(tx_id=transaction.tx_id, **message_fields(transaction.values))
+        for leg in transaction.legs:
+            _add_leg(message, leg)
+    return request
+
+
+def _add_leg(transaction: pb.Transaction, leg: Leg) -> None:
+    fields = message_fields(leg.values) if leg.values else {}
+    common = {name: fields.pop(name) for name in _OF_EVERY_KIND.intersection(fields)}
+    if leg.kind is _TRANSFER:
+        fields.update(source=leg.source, target=leg.target, amount=leg.amount)
+    elif leg.source:
+        fields["account"] = leg.source
+    transaction.legs.add(**{leg.kind.value: fields}, **common)
+
+
+def encode_transactions_done(done: TransactionsDone) -> bytes:
+    return transactions_response(done).SerializeToString()
+
+
+def transactions_response(done: TransactionsDone) -> pb.SubmitTransactionsResponse:
+    response = pb.SubmitTransactionsResponse()
+    for outcome in done.outcomes:
+        message, reason = response.outcomes.add(), outcome.reason
+        message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
+        if reason is not None:
+            message.status = cast("Any", reason.status)
+        if outcome.amounts:
+            message.amounts.extend(outcome.amounts)
+        if reason is not _OK:
+            message.reason, message.leg = ID_CONFLICT if reason is None else reason.name, outcome.leg
+            message.missing.extend(outcome.missing)
+            message.differs.extend(outcome.differs)
+            if outcome.available is not None:
+                message.available = outcome.available
+    if done.currencies:
+        response.currencies.extend(map(currency_message, done.currencies))
+    return response
+
+
+def decode_transactions_done(body: bytes, transactions: int) -> TransactionsDone:
+    """Decode the answer to so many transactions. Raises ProtocolError if it is none."""
+    response = parse(pb.SubmitTransactionsResponse, body)
+    if len(response.outcomes) != transactions:
+        raise ProtocolError(f"{len(response.outcomes)} outcomes for {transactions} transactions")
+    currencies = tuple([to_value(Currency, one) for one in response.currencies])
+    return TransactionsDone([_decode_outcome(outcome) for outcome in response.outcomes], currencies)
+
+
+def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
+    index, time_ns = LogIndex(message.index), TimeNs(message.time_ns)
+    if message.status == _OK:
+        return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=tuple(message.amounts))
+    return TransactionDone(
+        reason=None if message.reason == ID_CONFLICT else decode_reason(message.status, message.reason),
+        index=index,
+        time_ns=time_ns,
+        leg=message.leg,
+        available=message.available if message.HasField("available") else None,
+        missing=tuple(map(AccountId, message.missing)),
+        differs=tuple(message.differs),
+        repeated=message.repeated,
+    )
+
+
+def decode_reason(status: int, name: str) -> Reason:
+    """Return the reason in an answer. For one that a newer program has added, return that of the status.
+
+    Raises ProtocolError if the status is not that of a recorded row.
+    """
+    if not TransferStatus.UNKNOWN < status <= max(TransferStatus):
+        raise ProtocolError(f"unknown transfer status {status}")
+    reason = Reason.__members__.get(name)
+    return reason if reason is not None and reason.status == status else Reason(status)
+
+
+def currency_message(currency: Currency) -> pb.Currency:
+    return to_message(pb.Currency, currency)
