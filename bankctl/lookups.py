@@ -1,4 +1,4 @@
-"""Ask the ledger which accounts exist, which ids are on record, and since when.
+"""Ask the ledger which accounts exist, which currencies they have, which ids are on record, and since when.
 
 A question that fails raises BankError, or CommandFailed when the time is up. Reads are linearizable unless an index
 is named.
@@ -11,8 +11,8 @@ from typing import Any, Final
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Balance, Change, Transfer
 from bankd.core.ledger.validation import ids_well_formed
-from bankd.errors import AccountNotFound
-from bankd.types import AtLeast, LogIndex, TransferStatus
+from bankd.errors import AccountNotFound, BankError
+from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LogIndex, TransferStatus
 
 ONE_BY_ONE_MAX: Final = 16  # more are asked for side by side, which takes trio and its 0.1 s to load
 LISTED_IN_TIME_OF_ONE: Final = 20  # so many accounts are listed in the time that it takes to ask for one balance
@@ -38,16 +38,37 @@ class Lookups:
         found = self._ask_each("get_account", names, at_least=at_least)
         return {name: account.created_index for name, account in found.items()}
 
-    def balances(self, names: Collection[str], index: int) -> Mapping[str, int]:
-        """What each account held right after this log index. Those that did not exist then are left out."""
+    def currencies(self, *, at_least: int | None = None) -> tuple[Currency, ...]:
+        """All currencies of the bank, the default one first. `at_least`: as of this index or later."""
+        try:
+            return self._context.bank.list_currencies(at_least=at_least or self._at_least, timeout_s=self._left_s())
+        except BankError as error:
+            if error.reason != "PROGRAM_TOO_OLD":
+                raise
+            return (DEFAULT_CURRENCY,)  # no cluster gets currencies while a member runs such a program
+
+    def currencies_of(self, names: Collection[str]) -> Mapping[str, Currency]:
+        """The currency of each of these accounts. An account that does not exist is left out.
+
+        This takes a question for each account, or a list of all. If `currencies` has only one, every account has that.
+        """
+        found = self._find_accounts(names, self._at_least)
+        currencies = self.currencies(at_least=max([one.index for one in found.values()], default=None))
+        by_code = {currency.code: currency for currency in currencies}
+        return {name: by_code[one.currency] if one.currency else currencies[0] for name, one in found.items()}
+
+    def _find_accounts(self, names: Collection[str], at_least: int | None) -> Mapping[str, Account | Balance]:
+        """Ask for each of these accounts, or list all if that is faster."""
         bank = self._context.bank
         accounts = bank.cluster.node_status(timeout_s=self._left_s()).accounts if len(names) > ONE_BY_ONE_MAX else 0
-        if 0 < accounts < len(names) * LISTED_IN_TIME_OF_ONE:
-            found: Mapping[str, Account | Balance] = {
-                one.account: one for one in self._all_accounts(index) if one.account in names
-            }
-        else:
-            found = self._ask_each("get_balance", names, at_least=index)
+        if not 0 < accounts < len(names) * LISTED_IN_TIME_OF_ONE:
+            return self._ask_each("get_balance", names, at_least=at_least)
+        wanted, index = set(names), self._context.last_index() if at_least is None else at_least
+        return {one.account: one for one in self._all_accounts(index) if one.account in wanted}
+
+    def balances(self, names: Collection[str], index: int) -> Mapping[str, int]:
+        """What each account held right after this log index. Those that did not exist then are left out."""
+        found = self._find_accounts(names, index)
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
         for change in self._changes(index, last_index) if last_index > index else ():  # that others made meanwhile

@@ -10,7 +10,7 @@ from typing import Final
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
-from bankctl.printing.columns import INT, Column, Kind, Row
+from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row
 from bankd.client import Transfer
 from bankd.core import columns
 from bankd.core.versions import REVERSALS_SINCE
@@ -88,8 +88,12 @@ def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) ->
     Memo, reference and reverses have their place in the middle of most results. `later` asks for those that came after
     them, which belong at the end, so that no released column moves.
     """
-    chosen = [one for one in columns.OPTIONAL if (one.since > REVERSALS_SINCE) == later]
-    return [Column(one.name, INT if one.kind is columns.Kind.NUMBER else text, aside=aside) for one in chosen]
+    found: list[Column] = []
+    for one in columns.OPTIONAL:
+        if (one.since > REVERSALS_SINCE) == later:
+            own = Column(one.name, INT if one.kind.is_number else text, aside=aside, rare=later)
+            found.extend(CURRENCY if one.kind is columns.Kind.CODE else [own])
+    return found
 
 
 def row_of(transfer: Transfer) -> Row:

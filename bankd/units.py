@@ -4,9 +4,10 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from bankd.types import DEFAULT_CURRENCY
+
 SECONDS_PER_UNIT: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 BYTES_PER_UNIT: Final = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
-MINOR_DIGITS: Final = 2  # of the currency: 12.50 is 1250 minor units
 
 _QUANTITY: Final = re.compile(r"(?=\.?[0-9])([0-9]{0,15}\.?[0-9]{0,15})([A-Za-z]+)")
 
@@ -31,7 +32,8 @@ def rough_duration(seconds: float) -> str:
     return f"{seconds:.0f} s"
 
 
-def format_money(minor_units: int) -> str:
-    """The decimal text of any int of minor units, negative ones too (the system's accounts)."""
-    whole, fraction = divmod(abs(minor_units), 10**MINOR_DIGITS)
-    return f"{'-' if minor_units < 0 else ''}{whole}.{fraction:0{MINOR_DIGITS}}"
+def format_money(minor_units: int, exponent: int = DEFAULT_CURRENCY.exponent, code: str = "") -> str:
+    """Write any int of minor units with the `exponent` decimals of its currency, and then the currency's `code`."""
+    whole, fraction = divmod(abs(minor_units), 10**exponent)
+    number = f"{'-' if minor_units < 0 else ''}{whole}{f'.{fraction:0{exponent}}' if exponent else ''}"
+    return f"{number} {code}" if code else number

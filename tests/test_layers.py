@@ -19,7 +19,7 @@ CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset(),
     "address": frozenset(),
-    "units": frozenset(),
+    "units": frozenset({"types"}),
     "json_result": frozenset(),
     "errors": frozenset({"json_result"}),
     "status": frozenset({"json_result", "types"}),

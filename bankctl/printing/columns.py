@@ -2,17 +2,19 @@
 
 A command returns rows of plain values, and the kind of a column formats them. JSON has 64-bit numbers as strings, times
 in RFC 3339 UTC and amounts in minor units. Text, tables and CSV have decimal amounts. Scripts rely on the JSON keys and
-on the order of CSV columns: add new ones at the end.
+on the order of CSV columns: add new ones at the end, and make them `rare`.
+
+The amounts of a row have the currency that `currency_values` put into it, or else the default currency.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
-from bankd.types import AGE_UNKNOWN_MS
+from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY
 from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
@@ -25,14 +27,16 @@ JsonValue = str | int | float | bool | dict[str, str]
 class Kind:
     """How each output format shows one kind of value.
 
-    The functions are never called with None. If there is no `csv` function, `cell` is used for CSV too.
+    The functions are never called with None. If there is no `csv` function, `cell` is used for CSV too. With
+    `takes_row`, these two get the whole row after the value.
     """
 
     json: Callable[[Any], JsonValue]
-    cell: Callable[[Any], str]
-    csv: Callable[[Any], str] | None = None
+    cell: Callable[..., str]
+    csv: Callable[..., str] | None = None
     right: bool = False  # aligned right in a table
     brief: Callable[[str], str] | None = None  # shortens a cell where a terminal is too narrow for the table
+    takes_row: bool = False
 
 
 @attrs.frozen
@@ -40,7 +44,8 @@ class Column:
     """One column of a result.
 
     `in_table` is false for columns that only programs need. A column that is `aside` moves below its row if the
-    terminal is too narrow for the table.
+    terminal is too narrow for the table. A `rare` column is for something that many banks do not use, and results that
+    have no value for it are printed without it.
     """
 
     key: str
@@ -48,6 +53,7 @@ class Column:
     title: str = ""
     in_table: bool = True
     aside: bool = False
+    rare: bool = False
 
     @property
     def heading(self) -> str:
@@ -81,6 +87,22 @@ def pairs(labels: Labels) -> str:
     return ",".join(f"{key}={value}" for key, value in labels)
 
 
+def currency_values(code: str, exponent: int) -> Row:
+    """Return the values that give the amounts of a row their currency. A currency without a code needs none."""
+    return {"currency": code, "exponent": exponent} if code else {}
+
+
+def money_in(minor_units: int, row: Row) -> str:
+    """Write an amount of this row for people, with the code of its currency."""
+    number, code = decimal_in(minor_units, row), row.get("currency")
+    return f"{number} {code}" if code else number
+
+
+def decimal_in(minor_units: int, row: Row) -> str:
+    exponent = row.get("exponent")
+    return format_money(minor_units, exponent if isinstance(exponent, int) else DEFAULT_CURRENCY.exponent)
+
+
 def unchanged(value: Any) -> Any:
     return value
 
@@ -91,7 +113,7 @@ TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)
 EXACT_TEXT: Final = Kind(json=str, cell=str, csv=exactly_for_spreadsheet)
 WORD: Final = Kind(json=str, cell=str)  # a fixed word of ours, which no spreadsheet changes
 INT: Final = Kind(json=str, cell=str, right=True)  # a string in JSON, because many parsers round 64-bit numbers
-MONEY: Final = Kind(json=str, cell=format_money, right=True)
+MONEY: Final = Kind(json=str, cell=money_in, csv=decimal_in, right=True, takes_row=True)
 BYTES: Final = Kind(json=str, cell=byte_size, csv=str, right=True)
 TIME: Final = Kind(json=rfc3339, cell=to_the_millisecond, csv=rfc3339)
 MICROS: Final = Kind(json=str, cell=milliseconds, csv=str, right=True)
@@ -102,6 +124,17 @@ YES_NO: Final = Kind(
     json=unchanged, cell=lambda value: "yes" if value else "no", csv=lambda value: "true" if value else "false"
 )
 
+# Tables have the code beside each amount.
+CURRENCY: Final = (
+    Column("currency", WORD, in_table=False, rare=True),
+    Column("exponent", Kind(json=unchanged, cell=str), in_table=False, rare=True),
+)
+
+
+def has_rare_values(columns: Sequence[Column], rows: Iterable[Row]) -> bool:
+    keys = [column.key for column in columns if column.rare]
+    return any(row.get(key) is not None for row in rows for key in keys)
+
 
 def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:
     """Return the JSON object of a row. Unknown values are left out."""
@@ -110,11 +143,16 @@ def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:
 
 def to_cells(columns: Sequence[Column], row: Row) -> list[str]:
     """Return the cells of a row for text and tables. An unknown value is shown as a dash."""
-    return [column.kind.cell(v) if (v := row.get(column.key)) is not None else "-" for column in columns]
+    return [_text(column, column.kind.cell, row, "-") for column in columns]
 
 
 def to_csv(columns: Sequence[Column], row: Row) -> list[str]:
     """Return the fields of a CSV record. An unknown value is an empty field."""
-    return [
-        (column.kind.csv or column.kind.cell)(v) if (v := row.get(column.key)) is not None else "" for column in columns
-    ]
+    return [_text(column, column.kind.csv or column.kind.cell, row, "") for column in columns]
+
+
+def _text(column: Column, write: Callable[..., str], row: Row, unknown: str) -> str:
+    value = row.get(column.key)
+    if value is None:
+        return unknown
+    return write(value, row) if column.kind.takes_row else write(value)

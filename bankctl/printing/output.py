@@ -11,7 +11,7 @@ because that must not stop a payment.
 
 import re
 from codecs import lookup
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from io import TextIOWrapper
 from math import inf
@@ -21,7 +21,7 @@ from unicodedata import category
 import attrs
 
 from bankctl.errors import Failure
-from bankctl.printing.columns import Column, JsonValue, Row, to_cells, to_csv, to_json
+from bankctl.printing.columns import Column, JsonValue, Row, has_rare_values, to_cells, to_csv, to_json
 from bankctl.printing.table import GAP, filled, table_lines, width
 from bankd.commandline.output import tell
 from bankd.commandline.terminal import COLUMNS, Progress, size_of
@@ -65,6 +65,9 @@ class Listing:
 
     `name` is their key in JSON. `line` formats one row as text; without it, the rows are a table on a terminal and
     tab-separated cells elsewhere. `head` describes the listing as a whole.
+
+    CSV and tab-separated cells get their columns before the rows are known. They have the rare ones only if `is_wide`,
+    and otherwise a warning says if a value is left out.
     """
 
     name: str
@@ -72,6 +75,7 @@ class Listing:
     rows: Iterable[Row]
     line: Callable[[Row], str] | None = None
     head: Record | None = None
+    is_wide: bool = False
 
 
 @attrs.frozen
@@ -92,7 +96,8 @@ class Printer:
             case Format.JSON | Format.JSONL:
                 self._json(to_json(record.columns, record.row))
             case Format.CSV:
-                self._csv(record.columns, [record.row])
+                is_wide = has_rare_values(record.columns, [record.row])
+                self._csv(*self._fixed(record.columns, [record.row], is_wide=is_wide))
 
     def listing(self, listing: Listing) -> None:
         match self.format:
@@ -107,7 +112,7 @@ class Printer:
                 for row in listing.rows:
                     self._json(to_json(listing.columns, row))
             case Format.CSV:
-                self._csv(listing.columns, listing.rows)
+                self._csv(*self._fixed(listing.columns, listing.rows, is_wide=listing.is_wide))
 
     def raw(self, text: str) -> None:
         """Print a text unchanged in every format, such as help or a completion script."""
@@ -231,9 +236,28 @@ class Printer:
         elif self.host.stdout.isatty():
             self._table(listing.columns, listing.rows)
         else:
-            shown = [column for column in listing.columns if column.in_table]
-            for row in listing.rows:
+            in_table = [column for column in listing.columns if column.in_table]
+            shown, rows = self._fixed(in_table, listing.rows, is_wide=listing.is_wide)
+            for row in rows:
                 self._line("\t".join(map(visible, to_cells(shown, row))))
+
+    def _fixed(
+        self, columns: Sequence[Column], rows: Iterable[Row], *, is_wide: bool
+    ) -> tuple[Sequence[Column], Iterable[Row]]:
+        """Return the columns and rows for a format in which all rows have the same columns."""
+        rare = [column.key for column in columns if column.rare]
+        if is_wide or not rare:
+            return columns, rows
+        return [column for column in columns if not column.rare], self._warn_of(frozenset(rare), rows)
+
+    def _warn_of(self, left_out: frozenset[str], rows: Iterable[Row]) -> Iterator[Row]:
+        rows = iter(rows)
+        for row in rows:
+            yield row
+            if lost := sorted(key for key in left_out.intersection(row) if row[key] is not None):
+                self.warn(f"there is no column for the {', '.join(lost)} of some rows: add --wide, or use -o jsonl")
+                break
+        yield from rows
 
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]

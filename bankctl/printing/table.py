@@ -75,20 +75,23 @@ def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -
 def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> Arrangement:
     """Return the first arrangement that fits.
 
-    First the columns that are `aside` leave the table, and then cells are shortened. After that one column leaves at a
-    time: empty ones, the widest texts, the widest numbers, and the first column last.
+    Rare columns without a value are never in it. First the columns that are `aside` leave the table, and then cells are
+    shortened. After that one column leaves at a time: empty ones, the widest texts, the widest numbers, and the first
+    column last.
     """
 
     def with_only(places: Iterable[int], *, is_brief: bool = False) -> Arrangement:
         return Arrangement(columns, {place: width(columns[place].heading) for place in places}, is_brief).widened(block)
 
-    def rank(place: int) -> tuple[bool, bool, bool, int]:
-        is_empty = all(row.get(columns[place].key) is None for row, _ in block)
-        return is_empty, place > 0, not columns[place].kind.right, table.widths[place]
+    def is_empty(place: int) -> bool:
+        return all(row.get(columns[place].key) is None for row, _ in block)
 
-    table = with_only(range(len(columns)))
+    def rank(place: int) -> tuple[bool, bool, bool, int]:
+        return is_empty(place), place > 0, not columns[place].kind.right, table.widths[place]
+
+    table = with_only(place for place, column in enumerate(columns) if not (column.rare and is_empty(place)))
     if table.total > room:
-        table = with_only(place for place, column in enumerate(columns) if not column.aside)
+        table = with_only(place for place in table.widths if not columns[place].aside)
     if table.total > room:
         table = with_only(table.widths, is_brief=True)
     while table.total > room and table.widths:

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankctl.money import parse_amount, parse_money
+from bankctl.money import parse_amount, parse_money, parse_signed
 from bankd.types import BALANCE_MAX, BALANCE_MIN
 from bankd.units import format_money
 
@@ -85,6 +85,45 @@ def test_minor_units_are_shown_with_two_digits(minor_units, text):
     assert format_money(minor_units) == text
 
 
-@given(st.integers(0, BALANCE_MAX))
-def test_what_is_shown_reads_back_as_the_same(minor_units):
-    assert parse_money(format_money(minor_units)) == minor_units
+@given(st.integers(-BALANCE_MAX, BALANCE_MAX), st.integers(0, 9))
+def test_what_is_shown_reads_back_as_the_same(minor_units, exponent):
+    assert parse_signed(format_money(minor_units, exponent), exponent) == minor_units
+
+
+@pytest.mark.parametrize(
+    ("text", "exponent", "mark", "minor_units"),
+    [
+        ("5000", 0, ".", 5000),
+        ("1,250,000", 0, ".", 1_250_000),
+        ("1.25E+02", 0, ".", 125),
+        ("1.250", 3, ".", 1250),
+        ("1,250", 3, ",", 1250),
+        ("0.125", 3, "", 125),
+        ("01.250", 3, "", 1250),
+        ("1.250,500", 3, "", 1_250_500),
+        ("1.250", 8, ".", 125_000_000),
+    ],
+)
+def test_an_amount_has_the_decimals_of_its_currency(text, exponent, mark, minor_units):
+    assert parse_money(text, exponent, decimal_mark=mark) == minor_units
+
+
+@pytest.mark.parametrize(
+    ("text", "exponent", "mark", "sentence"),
+    [
+        ("5000.00", 0, ".", "has digits after the point: the smallest unit is 1$"),
+        ("1.250", 0, ".", "is ambiguous: write 1250 if"),
+        ("1.25", 1, ".", "more than 1 digit after"),
+        ("1.2500", 3, ".", "more than 3 digits after the point: the smallest unit is 0.001"),
+        ("1,250", 3, ".", r"write 1250.000 if ',' sets thousands apart, else 1.250"),
+        ("1.250", 3, "", r"write 1250.000 if '.' sets thousands apart, else 01.250"),
+        ("9223372037", 9, ".", "too large: at most 9223372036.854775807"),
+    ],
+)
+def test_more_decimals_than_the_currency_has_and_two_meanings_are_refused(text, exponent, mark, sentence):
+    with pytest.raises(ValueError, match=sentence):
+        parse_money(text, exponent, decimal_mark=mark)
+
+
+def test_an_amount_is_shown_with_the_decimals_and_the_code_of_its_currency():
+    assert [format_money(-1250, 0, "JPY"), format_money(1250, 3, "KWD")] == ["-1250 JPY", "1.250 KWD"]
