@@ -38,7 +38,7 @@ def declare_check_history(parser: Parser) -> None:
 
 def check_history(options: argparse.Namespace) -> int:
     from bankd.simulator.history.command import as_json, as_text, judge
-    from bankd.simulator.history.json_lines import read_history
+    from bankd.simulator.history.json_lines import lines_of, read_history
     from bankd.simulator.history.witness import DRIFT_PPM_MAX
 
     require_stdout()
@@ -46,7 +46,7 @@ def check_history(options: argparse.Namespace) -> int:
         warn_ignored("--drift", "only the witness judges the age of reads (add --checker both)")
     try:
         with open(options.file, "rb") as file:
-            records = list(read_history(file, options.file))
+            records = list(read_history(lines_of(file), options.file))
     except OSError as error:
         raise unreadable(options.file, error) from None
     drift_ppm_max = DRIFT_PPM_MAX if options.drift is None else options.drift

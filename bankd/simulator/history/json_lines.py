@@ -9,8 +9,9 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import Enum, StrEnum
 from functools import cache, partial
-from typing import Any, ClassVar, Final, get_args, get_origin
+from typing import Any, BinaryIO, ClassVar, Final, get_args, get_origin
 
 import attrs
 
@@ -19,6 +20,7 @@ from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
+    Leg,
     Move,
     Moved,
     NotFound,
@@ -30,16 +32,21 @@ from bankd.simulator.history.records import (
     Record,
     Refused,
     Result,
+    Transact,
+    Transacted,
 )
 from bankd.types import (
+    LEGS_MAX,
     LINEARIZABLE,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     AtLeast,
     Bounded,
     Lease,
+    LegKind,
     LogIndex,
     ReadMode,
+    Reason,
     Stale,
     TransferStatus,
 )
@@ -47,18 +54,22 @@ from bankd.types import (
 OPERATIONS: Final[Mapping[str, type[Operation]]] = {
     "open": Open,
     "move": Move,
+    "transaction": Transact,
     "balance": Balance,
     "outcome": OutcomeOf,
 }
 RESULTS: Final[Mapping[type[Operation], type[Result]]] = {
     Open: Opened,
     Move: Moved,
+    Transact: Transacted,
     Balance: BalanceFound,
     OutcomeOf: OutcomeFound,
 }
 PLAIN_MODES: Final[Mapping[str, ReadMode]] = {"linearizable": LINEARIZABLE, "lease": Lease(), "stale": Stale()}
 OUTCOMES: Final = frozenset(map(int, TransferStatus)) - {0}
 ROW_STATUSES: Final = OUTCOMES | {ROW_ID_CONFLICT, ROW_MALFORMED}
+# The largest batch takes 3.5 MiB, and JSON may write three bytes for each of them.
+LINE_BYTES_MAX: Final = 16 * 2**20
 NUMBER_BITS_MAX: Final = 127  # without the sign: far beyond every time and amount, and no sum takes long to write
 KINDS: Final = {int: "a whole number", str: "a text", bool: "true or false", dict: "an object", list: "a list"}
 UNSHOWN: Final = re.compile(r"[^ -~]+")
@@ -75,6 +86,11 @@ class FieldWrong(ValueError):
     """What is wrong with a line, in words. Caught where the line's number is known."""
 
 
+def lines_of(file: BinaryIO) -> Iterator[bytes]:
+    """The lines of a file. One that is too long is cut after the byte that shows it, and does not fill the memory."""
+    return iter(partial(file.readline, LINE_BYTES_MAX + 1), b"")
+
+
 def read_history(lines: Iterable[str | bytes], file: str) -> Iterator[Record]:
     """The records of these lines, one by one. `file` is the name for messages.
 
@@ -83,6 +99,10 @@ def read_history(lines: Iterable[str | bytes], file: str) -> Iterator[Record]:
     """
     is_empty = True
     for number, line in enumerate(lines, 1):
+        if len(line) > LINE_BYTES_MAX:
+            raise HistoryMalformed(
+                f"{file}:{number}: the line is longer than {LINE_BYTES_MAX // 2**20} MiB; write one call on each line"
+            )
         if not line.isspace():
             try:
                 yield record_of(line)
@@ -141,10 +161,24 @@ def _fields_of(value: attrs.AttrsInstance) -> dict[str, object]:
     fields = {field.name: getattr(value, field.name) for field in attrs.fields(type(value))}
     defaults = {field.name: field.default for field in attrs.fields(type(value))}
     return {
-        name: list(item) if isinstance(item, bytes) else item
+        name: _written(item)
         for name, item in fields.items()
-        if item is not None and item != {} and item is not defaults[name]
+        if item is not None and item != {} and item != defaults[name]
     }
+
+
+def _written(item: object) -> object:
+    """A reason is written by its name, because its number is in no answer."""
+    match item:
+        case Reason():
+            return item.name
+        case bytes():
+            return list(item)
+        case dict():
+            return {key: _written(value) for key, value in item.items()}
+        case (Leg(), *_):
+            return list(map(_fields_of, item))
+    return item
 
 
 # Reading
@@ -174,9 +208,19 @@ def _operation(fields: dict[str, Any]) -> Operation:
     operation: Operation = _made(OPERATIONS[kind], fields, "operation.")
     if isinstance(operation, Move):
         columns = attrs.astuple(operation, recurse=False)
-        if len(set(map(len, columns))) > 1 or not operation.tx_ids:
+        if len(set(map(len, [*columns[:4], *filter(None, columns[4:])]))) > 1 or not operation.tx_ids:
             raise FieldWrong("operation.tx_ids and the other columns must be equally long, and not empty")
+    if isinstance(operation, Transact):
+        _check_legs(operation.legs)
     return operation
+
+
+def _check_legs(legs: tuple[Leg, ...]) -> None:
+    if not 1 <= len(legs) <= LEGS_MAX:
+        raise FieldWrong(f"operation.legs must have 1 to {LEGS_MAX:,} legs")
+    for number, leg in enumerate(legs):
+        if leg.kind in (LegKind.TRANSACTION, LegKind.EMPTY):
+            raise FieldWrong(f"operation.legs[{number}].kind is '{leg.kind}', which only a recorded row can have")
 
 
 def _mode(fields: dict[str, Any]) -> ReadMode:
@@ -199,19 +243,27 @@ def _result(fields: dict[str, Any], operation: Operation) -> Result:
         if _take(fields, "found", bool, "result."):
             raise FieldWrong("result.found can only be false: what is found is said")
         return _made(NotFound, fields, "result.")  # type: ignore[no-any-return]
-    is_conflict = isinstance(operation, Open) and "differs" in fields
+    is_conflict = isinstance(operation, Open | Transact) and "differs" in fields
     result: Result = _made(Conflict if is_conflict else RESULTS[type(operation)], fields, "result.")
     if isinstance(result, Moved) and isinstance(operation, Move):
         _check_rows(result, len(operation.tx_ids))
+    if isinstance(result, Transacted) and isinstance(operation, Transact):
+        _check_amounts(result, operation.legs)
     if isinstance(result, OutcomeFound) and result.status not in OUTCOMES:
         raise FieldWrong(f"result.status is {result.status}, which is not a recorded outcome")
     return result
 
 
+def _check_amounts(result: Transacted, legs: tuple[Leg, ...]) -> None:
+    is_needed = result.reason is Reason.OK and any(leg.up_to for leg in legs)
+    if (is_needed or result.amounts) and len(result.amounts) != len(legs):
+        raise FieldWrong(f"result.amounts has {len(result.amounts)} amounts, and not one for each of {len(legs)} legs")
+
+
 def _check_rows(moved: Moved, rows: int) -> None:
     if len(moved.statuses) != rows:
         raise FieldWrong(f"result.statuses has {len(moved.statuses)} rows and not {rows}")
-    for name in ("decided", "available", "differs"):
+    for name in ("decided", "available", "differs", "reasons"):
         for row in getattr(moved, name):
             if row >= rows:
                 raise FieldWrong(f"result.{name} names '{row}', which is none of the rows")
@@ -253,7 +305,11 @@ def _reader(type_: Any) -> Read:
     if origin is tuple:
         return partial(_column, _reader(args[0]))
     if origin is Mapping:
-        return partial(_by_row, _reader(args[1]))
+        return _labels if args[0] is str else partial(_by_row, _reader(args[1]))
+    if type_ is Leg:
+        return lambda value, where: _made(Leg, _typed(dict, value, where), f"{where}.")
+    if isinstance(type_, type) and issubclass(type_, Enum):
+        return partial(_member, {one.value if isinstance(one, StrEnum) else one.name: one for one in type_})
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
     return partial(_typed, plain_type) if plain_type in KINDS else lambda value, where: value
 
@@ -277,6 +333,17 @@ def _index(value: object, where: str) -> Any:
     if _typed(int, value, where) < 0:
         raise FieldWrong(f"{where} must not be negative")
     return value
+
+
+def _member(members: Mapping[str, Enum], value: object, where: str) -> Enum:
+    name = _typed(str, value, where)
+    if name not in members:
+        raise FieldWrong(f"{where} is {name!r}, which is none of {', '.join(members)}")
+    return members[name]
+
+
+def _labels(value: object, where: str) -> dict[str, str]:
+    return {key: _typed(str, text, f"{where}.{key}") for key, text in _typed(dict, value, where).items()}
 
 
 def _statuses(value: object, where: str) -> bytes:

@@ -2,7 +2,7 @@
 
 A history is the records of all clients of one run, in any order. Calls are recorded as they left the client: a
 client that tries again after a time-out records each try, with the same tx id. A batch is one record for each
-`SubmitTransfers` that was sent.
+`SubmitTransfers` that was sent. A `SubmitTransactions` is one record for each of its transactions.
 
 Rules
 - All times of a history are nanoseconds of one clock. `call_ns` is taken before the request leaves, `return_ns` after
@@ -14,6 +14,8 @@ Rules
 - `index` is the log index of the entry that carried a write, or of the state that a read was answered from, and None
   where the answer does not say. Of a retry, the answer names the entry that decided it *first*: that index stands
   in the result, not here.
+- A history has no memos, references, value dates or labels of transactions, which decide nothing. An id conflict in
+  these alone is recorded as an unknown outcome.
 
 Which index an answer of the product carries, and where it is recorded:
 
@@ -22,6 +24,7 @@ Which index an answer of the product carries, and where it is recorded:
 | `TransfersDone` (a batch) | its index | `decided`: the index in the detail of each retried row |
 | `TransferResponse`, the client's `Transfer` | None | `decided[row]`: its index, be it a retry or not |
 | `AccountCreated`, `CreateAccountResponse` | None | `Opened.decided`: its index |
+| `TransactionDone`, the client's `Transaction` | None | `Transacted.decided`: its index |
 | reads | the index of the state | `OutcomeFound.decided`: where the transfer was decided |
 
 How they look as JSON is `json_lines.py`. docs/testing.md shows an example of each.
@@ -31,7 +34,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from bankd.types import AccountId, LogIndex, ReadMode, TxId
+from bankd.types import AccountId, AccountState, LegKind, LogIndex, ReadMode, Reason, TxId
 
 # What was asked
 
@@ -45,12 +48,51 @@ class Open:
 
 @attrs.frozen
 class Move:
-    """One transfer, or a batch of them: equally long columns, which take effect in order."""
+    """One transfer, or a batch of them: equally long columns, which take effect in order.
+
+    The last two columns are empty if no row has a value.
+    """
 
     tx_ids: tuple[TxId, ...]
     sources: tuple[AccountId, ...]
     targets: tuple[AccountId, ...]
     amounts: tuple[int, ...]
+    currencies: tuple[str, ...] = ()
+    reverses: tuple[str, ...] = ()
+
+
+@attrs.frozen
+class Leg:
+    """One leg, with the fields of proto/ledger.proto. A leg with one account has it in `source`."""
+
+    kind: LegKind
+    source: AccountId = AccountId("")
+    target: AccountId = AccountId("")
+    amount: int = 0
+    currency: str = ""
+    reverses: str = ""
+    up_to: bool = False
+    sweep: bool = False
+    force: bool = False  # by a caller that manages both accounts
+    floor: int | None = None
+    ceiling: int | None = None
+    state: AccountState | None = None
+    account_labels: Mapping[str, str] = attrs.field(factory=dict, hash=False)
+    exist_ok: bool = False
+    balance_min: int | None = None
+    balance_max: int | None = None
+    available_min: int | None = None
+    available_max: int | None = None
+    exponent: int | None = None
+    is_default: bool = False
+
+
+@attrs.frozen
+class Transact:
+    """One transaction: its legs take effect in order, all or none."""
+
+    tx_id: TxId
+    legs: tuple[Leg, ...]
 
 
 @attrs.frozen
@@ -61,11 +103,13 @@ class Balance:
 
 @attrs.frozen
 class OutcomeOf:
+    """A question about a transfer, which may be a leg. The answer NOT_A_TRANSFER is recorded as `Refused`."""
+
     tx_id: TxId
     mode: ReadMode
 
 
-Operation = Open | Move | Balance | OutcomeOf
+Operation = Open | Move | Transact | Balance | OutcomeOf
 
 
 # What was answered
@@ -84,19 +128,39 @@ class Opened:
 class Moved:
     """One byte a row: a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED. The mappings are by row.
 
-    `decided` holds every row that was decided at another index than the record's. `available`: funds were insufficient,
-    and this was the balance. `differs`: an id conflict, and these fields were others ("from", "to", "amount").
+    `decided` holds every row that was decided at another index than the record's. `available`: what the answer says
+    was left, such as the balance above the floor. `differs`: an id conflict, and these fields were others ("from",
+    "to", "amount"). `reasons`: those that say more than the status.
     """
 
     statuses: bytes
     decided: Mapping[int, LogIndex] = attrs.field(factory=dict)
     available: Mapping[int, int] = attrs.field(factory=dict)
     differs: Mapping[int, tuple[str, ...]] = attrs.field(factory=dict)
+    reasons: Mapping[int, Reason] = attrs.field(factory=dict)
+
+
+@attrs.frozen
+class Transacted:
+    """The recorded outcome of a transaction. `decided` is as in `Opened`.
+
+    `leg` has the cause of a refusal, from 1 on; 0: the answer does not say. `amounts` is what each leg moved, if the
+    transaction took effect and a leg has `up_to`.
+    """
+
+    reason: Reason
+    decided: LogIndex | None = None
+    leg: int = 0
+    available: int | None = None
+    amounts: tuple[int, ...] = ()
 
 
 @attrs.frozen
 class Conflict:
-    """The request id of an opening is recorded with other fields ("account", "initial_balance")."""
+    """The id of a transaction or of an opening is recorded with other fields.
+
+    `differs` is judged only for an opening ("account", "initial_balance").
+    """
 
     differs: tuple[str, ...]
 
@@ -114,6 +178,7 @@ class OutcomeFound:
     status: int
     decided: LogIndex
     available: int | None = None
+    reason: Reason | None = None  # if it says more than the status
 
 
 @attrs.frozen
@@ -128,7 +193,7 @@ class Refused:
     reason: str
 
 
-Result = Opened | Moved | Conflict | BalanceFound | OutcomeFound | NotFound | Refused
+Result = Opened | Moved | Transacted | Conflict | BalanceFound | OutcomeFound | NotFound | Refused
 
 
 @attrs.frozen

@@ -1,5 +1,6 @@
 """What is read back is what was written, and nothing else passes."""
 
+import io
 import json
 from pathlib import Path
 
@@ -8,11 +9,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bankd.errors import Exit
-from bankd.simulator.history.json_lines import ROW_STATUSES, HistoryMalformed, line_of, read_history
+from bankd.simulator.history.json_lines import (
+    LINE_BYTES_MAX,
+    ROW_STATUSES,
+    HistoryMalformed,
+    line_of,
+    lines_of,
+    read_history,
+)
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
+    Leg,
     Move,
     Moved,
     NotFound,
@@ -24,9 +33,23 @@ from bankd.simulator.history.records import (
     Record,
     Refused,
     Result,
+    Transact,
+    Transacted,
 )
 from bankd.simulator.history.witness import check
-from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, Lease, LogIndex, Stale, TxId
+from bankd.types import (
+    LINEARIZABLE,
+    AccountId,
+    AccountState,
+    AtLeast,
+    Bounded,
+    Lease,
+    LegKind,
+    LogIndex,
+    Reason,
+    Stale,
+    TxId,
+)
 
 numbers = st.integers(min_value=-(2**70), max_value=2**70)
 indexes = st.integers(min_value=1, max_value=2**63).map(LogIndex)
@@ -36,6 +59,17 @@ tx_ids = st.text(max_size=5).map(TxId)
 modes = st.sampled_from([LINEARIZABLE, Lease(), Stale(), Bounded(250), AtLeast(LogIndex(7))])
 rows = st.lists(st.tuples(tx_ids, accounts, accounts, numbers), min_size=1, max_size=4)
 fields_differing = st.lists(st.sampled_from(["from", "to", "amount"]), unique=True).map(tuple)
+reasons = st.sampled_from(Reason)
+legs = st.builds(
+    Leg,
+    st.sampled_from([LegKind.TRANSFER, LegKind.OPEN, LegKind.CHECK]),
+    accounts,
+    amount=numbers,
+    up_to=st.booleans(),
+    floor=st.none() | numbers,
+    state=st.none() | st.sampled_from(AccountState),
+    account_labels=st.dictionaries(accounts, accounts, max_size=2),
+)
 
 
 def move_of(rows: list[tuple[TxId, AccountId, AccountId, int]]) -> Move:
@@ -46,6 +80,7 @@ def move_of(rows: list[tuple[TxId, AccountId, AccountId, int]]) -> Move:
 operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(Open, accounts, numbers, st.none() | tx_ids),
     rows.map(move_of),
+    st.builds(Transact, tx_ids, st.lists(legs, min_size=1, max_size=2).map(tuple)),
     st.builds(Balance, accounts, modes),
     st.builds(OutcomeOf, tx_ids, modes),
 )
@@ -61,12 +96,17 @@ def results_of(operation: Operation) -> st.SearchStrategy[Result]:
             row = st.integers(0, len(ids) - 1)
             statuses = st.lists(st.sampled_from(sorted(ROW_STATUSES)), min_size=len(ids), max_size=len(ids)).map(bytes)
             decided, available = st.dictionaries(row, indexes), st.dictionaries(row, numbers)
-            return refused | st.builds(Moved, statuses, decided, available, st.dictionaries(row, fields_differing))
+            differs, causes = st.dictionaries(row, fields_differing), st.dictionaries(row, reasons)
+            return refused | st.builds(Moved, statuses, decided, available, differs, causes)
+        case Transact(legs=asked):
+            amounts = st.tuples(*[numbers] * len(asked))
+            done = st.builds(Transacted, reasons, st.none() | indexes, st.integers(0, 2), st.none() | numbers, amounts)
+            return refused | done | st.builds(Conflict, fields_differing)
         case Balance():
             return refused | st.just(NotFound()) | st.builds(BalanceFound, numbers)
         case OutcomeOf():
             statuses_recorded = st.integers(1, 4)
-            fields = (accounts, accounts, numbers, statuses_recorded, indexes, st.none() | numbers)
+            fields = (accounts, accounts, numbers, statuses_recorded, indexes, st.none() | numbers, st.none() | reasons)
             return refused | st.just(NotFound()) | st.builds(OutcomeFound, *fields)
 
 
@@ -92,10 +132,16 @@ MOVE = {"kind": "move", "tx_ids": ["t"], "sources": ["a"], "targets": ["b"], "am
 GOOD = {"client": 1, "operation": READ, "call_ns": 5, "return_ns": 6, "result": {"balance": 3}, "index": 9}
 MOVED = GOOD | {"operation": MOVE, "result": {"statuses": [1]}}
 ASKED = GOOD | {"operation": {"kind": "outcome", "tx_id": "t", "read": "linearizable"}}
+SWEEP = {"kind": "transfer", "source": "a", "target": "b", "amount": 9, "up_to": True}
+
+
+def transacted(*legs: object, **result: object) -> dict[str, object]:
+    operation = {"kind": "transaction", "tx_id": "t", "legs": legs}
+    return GOOD | {"operation": operation, "result": {"reason": "OK"} | result}
 
 
 def test_the_examples_are_good_before_they_are_spoilt() -> None:
-    for example in (GOOD, MOVED, ASKED | {"result": {"found": False}}):
+    for example in (GOOD, MOVED, transacted(SWEEP, amounts=[4]), ASKED | {"result": {"found": False}}):
         assert len(list(read_history([json.dumps(example)], "h"))) == 1
 
 
@@ -109,7 +155,8 @@ WRONG: list[tuple[object, str]] = [
     (GOOD | {"color": 1}, "color is not known"),
     (GOOD | {"return_ns": 4}, "return_ns lies before call_ns"),
     ({**GOOD, "operation": {}}, "operation.kind is missing"),
-    (GOOD | {"operation": {"kind": "pay"}}, "operation.kind is 'pay', which is none of open, move, balance, outcome"),
+    (GOOD | {"operation": {"kind": "pay"}},
+     "operation.kind is 'pay', which is none of open, move, transaction, balance, outcome"),
     (GOOD | {"operation": READ | {"at_least": 3}}, "operation.at_least is not known"),
     (GOOD | {"operation": READ | {"read": "fresh"}},
      "operation.read is 'fresh', which is none of linearizable, lease, stale, bounded, at_least"),
@@ -130,6 +177,18 @@ WRONG: list[tuple[object, str]] = [
     (MOVED | {"result": {"statuses": [255], "differs": {"0": [1]}}}, "result.differs.0[0] must be a text"),
     (ASKED | {"result": {"status": 255, "source": "a", "target": "b", "amount": 1, "decided": 1}},
      "result.status is 255, which is not a recorded outcome"),
+    (MOVED | {"operation": MOVE | {"currencies": ["JPY", ""]}},
+     "operation.tx_ids and the other columns must be equally long, and not empty"),
+    (MOVED | {"result": {"statuses": [4], "reasons": {"0": 8}}}, "result.reasons.0 must be a text"),
+    (transacted(), "operation.legs must have 1 to 1,000 legs"),
+    (transacted(*[SWEEP] * 1001), "operation.legs must have 1 to 1,000 legs"),
+    (transacted(7), "operation.legs[0] must be an object"),
+    (transacted(SWEEP | {"memo": "rent"}), "operation.legs[0].memo is not known"),
+    (transacted({"kind": "empty"}), "operation.legs[0].kind is 'empty', which only a recorded row can have"),
+    (transacted({"kind": "update", "state": "iced"}),
+     "operation.legs[0].state is 'iced', which is none of open, no-debits, no-credits, frozen, closed"),
+    (transacted({"kind": "update", "account_labels": {"k": 1}}), "operation.legs[0].account_labels.k must be a text"),
+    (transacted(SWEEP), "result.amounts has 0 amounts, and not one for each of 1 legs"),
 ]  # fmt: skip
 
 
@@ -160,6 +219,14 @@ def test_what_is_no_json_is_refused(line: str | bytes) -> None:
 def test_what_is_not_utf_8_is_refused_as_such(line: bytes) -> None:
     with pytest.raises(HistoryMalformed, match=r"^h:1: not UTF-8$"):
         list(read_history([line], "h"))
+
+
+def test_a_line_that_is_too_long_is_refused_before_all_of_it_is_read() -> None:
+    longest = json.dumps(GOOD).encode().ljust(LINE_BYTES_MAX - 1) + b"\n"
+    file = io.BytesIO(longest + b" " * 2 * LINE_BYTES_MAX)
+    with pytest.raises(HistoryMalformed, match=r"^h:2: the line is longer than 16 MiB; write one call on each line$"):
+        list(read_history(lines_of(file), "h"))
+    assert file.tell() == 2 * LINE_BYTES_MAX + 1
 
 
 def test_a_row_number_of_thousands_of_digits_is_no_row() -> None:

@@ -15,9 +15,8 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import FILE_ROWS
-from bankd.simulator.history import records
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.types import LINEARIZABLE, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale, TxId
 
 Link = tuple[NodeId, NodeId]  # A link is named by its sender and its receiver.
 # These disk operations can be made to fail.
@@ -251,12 +250,16 @@ def _unless_empty(texts: tuple[str, ...]) -> tuple[str, ...]:
 
 
 @attrs.frozen
-class Move(records.Move):
+class Move:
     """A batch of transfers with their texts, which histories do not record.
 
     A column of texts is empty if no row has such a text. Otherwise it has "" for each row without one.
     """
 
+    tx_ids: tuple[TxId, ...]
+    sources: tuple[AccountId, ...]
+    targets: tuple[AccountId, ...]
+    amounts: tuple[int, ...]
     memos: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     references: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     reverses: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
