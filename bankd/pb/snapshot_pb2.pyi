@@ -33,7 +33,7 @@ class Block(_message.Message):
     def __init__(self, head: _Optional[_Union[Head, _Mapping]] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ..., requests: _Optional[_Union[Requests, _Mapping]] = ..., entries: _Optional[_Union[Entries, _Mapping]] = ..., transfers: _Optional[_Union[Transfers, _Mapping]] = ...) -> None: ...
 
 class Head(_message.Message):
-    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers")
+    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers", "currencies")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     LAST_TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +43,7 @@ class Head(_message.Message):
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     TRANSFERS_FIELD_NUMBER: _ClassVar[int]
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
     version: int
     applied_index: int
     last_time_ns: int
@@ -52,21 +53,58 @@ class Head(_message.Message):
     requests: int
     entries: int
     transfers: int
-    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ...) -> None: ...
+    currencies: _containers.RepeatedCompositeFieldContainer[Currency]
+    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
+
+class Currency(_message.Message):
+    __slots__ = ("code", "exponent", "is_default")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    IS_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    code: str
+    exponent: int
+    is_default: bool
+    def __init__(self, code: _Optional[str] = ..., exponent: _Optional[int] = ..., is_default: bool = ...) -> None: ...
 
 class Accounts(_message.Message):
-    __slots__ = ("ids", "balances", "initial_balances", "created_index_steps", "created_time_steps")
+    __slots__ = ("ids", "balances", "initial_balances", "created_index_steps", "created_time_steps", "settings")
     IDS_FIELD_NUMBER: _ClassVar[int]
     BALANCES_FIELD_NUMBER: _ClassVar[int]
     INITIAL_BALANCES_FIELD_NUMBER: _ClassVar[int]
     CREATED_INDEX_STEPS_FIELD_NUMBER: _ClassVar[int]
     CREATED_TIME_STEPS_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[str]
     balances: _containers.RepeatedScalarFieldContainer[int]
     initial_balances: _containers.RepeatedScalarFieldContainer[int]
     created_index_steps: _containers.RepeatedScalarFieldContainer[int]
     created_time_steps: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ids: _Optional[_Iterable[str]] = ..., balances: _Optional[_Iterable[int]] = ..., initial_balances: _Optional[_Iterable[int]] = ..., created_index_steps: _Optional[_Iterable[int]] = ..., created_time_steps: _Optional[_Iterable[int]] = ...) -> None: ...
+    settings: Settings
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., balances: _Optional[_Iterable[int]] = ..., initial_balances: _Optional[_Iterable[int]] = ..., created_index_steps: _Optional[_Iterable[int]] = ..., created_time_steps: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ...) -> None: ...
+
+class Settings(_message.Message):
+    __slots__ = ("currencies", "floors", "ceilings", "states", "labels", "updated_indexes")
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    FLOORS_FIELD_NUMBER: _ClassVar[int]
+    CEILINGS_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_INDEXES_FIELD_NUMBER: _ClassVar[int]
+    currencies: _containers.RepeatedScalarFieldContainer[int]
+    floors: _containers.RepeatedScalarFieldContainer[int]
+    ceilings: _containers.RepeatedScalarFieldContainer[int]
+    states: Texts
+    labels: Texts
+    updated_indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, currencies: _Optional[_Iterable[int]] = ..., floors: _Optional[_Iterable[int]] = ..., ceilings: _Optional[_Iterable[int]] = ..., states: _Optional[_Union[Texts, _Mapping]] = ..., labels: _Optional[_Union[Texts, _Mapping]] = ..., updated_indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Texts(_message.Message):
+    __slots__ = ("distinct", "places")
+    DISTINCT_FIELD_NUMBER: _ClassVar[int]
+    PLACES_FIELD_NUMBER: _ClassVar[int]
+    distinct: _containers.RepeatedScalarFieldContainer[str]
+    places: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, distinct: _Optional[_Iterable[str]] = ..., places: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Requests(_message.Message):
     __slots__ = ("ids", "accounts", "initial_balances", "index_steps", "answers")
@@ -93,7 +131,7 @@ class Entries(_message.Message):
     def __init__(self, first_row_steps: _Optional[_Iterable[int]] = ..., index_steps: _Optional[_Iterable[int]] = ..., time_steps: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Transfers(_message.Message):
-    __slots__ = ("client_tx_ids", "sources", "targets", "amounts", "statuses", "available", "unknown_sources", "unknown_targets", "memo_rows", "memos", "reference_rows", "references", "reversal_rows", "reverses")
+    __slots__ = ("client_tx_ids", "sources", "targets", "amounts", "statuses", "available", "unknown_sources", "unknown_targets", "memo_rows", "memos", "reference_rows", "references", "reversal_rows", "reverses", "columns")
     CLIENT_TX_IDS_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     TARGETS_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +146,7 @@ class Transfers(_message.Message):
     REFERENCES_FIELD_NUMBER: _ClassVar[int]
     REVERSAL_ROWS_FIELD_NUMBER: _ClassVar[int]
     REVERSES_FIELD_NUMBER: _ClassVar[int]
+    COLUMNS_FIELD_NUMBER: _ClassVar[int]
     client_tx_ids: _containers.RepeatedScalarFieldContainer[str]
     sources: _containers.RepeatedScalarFieldContainer[int]
     targets: _containers.RepeatedScalarFieldContainer[int]
@@ -122,4 +161,17 @@ class Transfers(_message.Message):
     references: _containers.RepeatedScalarFieldContainer[str]
     reversal_rows: _containers.RepeatedScalarFieldContainer[int]
     reverses: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., statuses: _Optional[bytes] = ..., available: _Optional[_Iterable[int]] = ..., unknown_sources: _Optional[_Iterable[str]] = ..., unknown_targets: _Optional[_Iterable[str]] = ..., memo_rows: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., reference_rows: _Optional[_Iterable[int]] = ..., references: _Optional[_Iterable[str]] = ..., reversal_rows: _Optional[_Iterable[int]] = ..., reverses: _Optional[_Iterable[str]] = ...) -> None: ...
+    columns: _containers.RepeatedCompositeFieldContainer[Column]
+    def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., statuses: _Optional[bytes] = ..., available: _Optional[_Iterable[int]] = ..., unknown_sources: _Optional[_Iterable[str]] = ..., unknown_targets: _Optional[_Iterable[str]] = ..., memo_rows: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., reference_rows: _Optional[_Iterable[int]] = ..., references: _Optional[_Iterable[str]] = ..., reversal_rows: _Optional[_Iterable[int]] = ..., reverses: _Optional[_Iterable[str]] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ...) -> None: ...
+
+class Column(_message.Message):
+    __slots__ = ("number", "rows", "numbers", "texts")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    NUMBERS_FIELD_NUMBER: _ClassVar[int]
+    TEXTS_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    rows: _containers.RepeatedScalarFieldContainer[int]
+    numbers: _containers.RepeatedScalarFieldContainer[int]
+    texts: Texts
+    def __init__(self, number: _Optional[int] = ..., rows: _Optional[_Iterable[int]] = ..., numbers: _Optional[_Iterable[int]] = ..., texts: _Optional[_Union[Texts, _Mapping]] = ...) -> None: ...

@@ -55,7 +55,7 @@ from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import file_name
 from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.history.store import ID_BYTES, ROW_BYTES
-from bankd.storage.snapshots.format import CHUNK_BYTES_MAX, SnapshotHeader
+from bankd.storage.snapshots.format import CHUNK_BYTES, SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotGone, SnapshotStore
 from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
@@ -424,7 +424,7 @@ def _write(due: SnapshotDue, filed: Filed | None, writer: SnapshotWriter, report
     size, rows = 0, due.state.head.rows - (0 if filed is None else filed.rows + filed.requests)
     for number, block in enumerate(due.state.blocks(filed)):
         encoded = encode_block(block)
-        if size + len(encoded) > CHUNK_BYTES_MAX:
+        if size + len(encoded) > CHUNK_BYTES:
             yield from blocking(partial(_add, writer, blocks))
             blocks, size = [], 0
             report(f"rows of snapshot {due.index} written", min(number * ROWS_MAX, rows), rows)

@@ -8,36 +8,45 @@ An encoded block has less than BLOCK_BYTES_MAX. Encoded blocks may be joined in 
 any such run. It ignores fields that a newer program added within version 1. It checks only the shape of the blocks:
 LedgerBuilder checks whether they are a valid state.
 
+What came with cluster version 7 is absent unless the state uses it. Older programs would ignore it, but never get that
+far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
+
 512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms.
 """
 
 from array import array
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import accumulate
 from operator import sub
 from typing import Any, Final, assert_never, cast
 
-from bankd.core.columns import BY_NAME, OPTIONAL, Column
+from bankd.core.columns import STORED, Column, Kind
 from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
     EntryRows,
     RequestRows,
+    SettingsRows,
     StateHead,
     StateInvalid,
     StateNewer,
     TransferRows,
 )
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
 from bankd.pb import snapshot_pb2 as pb
-from bankd.types import AccountId, TxId
+from bankd.types import DEFAULT_CURRENCY, AccountId, AccountState, Currency, TxId
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, to_message, to_value
 
 VERSION: Final = 1
-# ROWS_MAX transfers, all refused for unknown accounts, with the longest ids and texts, have 490 KB.
-BLOCK_BYTES_MAX: Final = 512 << 10
+# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.2 MB.
+BLOCK_BYTES_MAX: Final = 1280 << 10
 
 _BLOCK: Final = bytes_tag(pb.Blocks.BLOCKS_FIELD_NUMBER)
+# The earlier columns have fields of their own in pb.Transfers. The later ones are a pb.Column each.
+_NAMED: Final = tuple(column for column in STORED.values() if column.since < TRANSACTIONS_SINCE)
+_NUMBERED: Final = {column.number: column for column in STORED.values() if column not in _NAMED}
+_STATES: Final[Mapping[str, AccountState]] = {state.value: state for state in AccountState}
 
 
 def encode_block(block: Block) -> bytes:
@@ -60,7 +69,7 @@ def with_index(first_chunk: bytes, index: int) -> bytes:
 def _message(block: Block) -> pb.Block:
     match block:
         case StateHead():
-            return pb.Block(head=to_message(pb.Head, block, version=VERSION))
+            return pb.Block(head=_head(block))
         case AccountRows():
             return pb.Block(accounts=_accounts(block))
         case RequestRows():
@@ -73,6 +82,11 @@ def _message(block: Block) -> pb.Block:
             assert_never(block)
 
 
+def _head(head: StateHead) -> pb.Head:
+    listed = () if head.currencies == (DEFAULT_CURRENCY,) else head.currencies
+    return to_message(pb.Head, head, version=VERSION, currencies=[to_message(pb.Currency, one) for one in listed])
+
+
 def _accounts(rows: AccountRows) -> pb.Accounts:
     return pb.Accounts(
         ids=rows.ids,
@@ -80,7 +94,17 @@ def _accounts(rows: AccountRows) -> pb.Accounts:
         initial_balances=rows.initial_balances,
         created_index_steps=_steps(rows.created_indexes),
         created_time_steps=_steps(rows.created_times),
+        settings=None if rows.settings is None else _settings(rows.settings),
     )
+
+
+def _settings(rows: SettingsRows) -> pb.Settings:
+    return to_message(pb.Settings, rows, states=_texts(rows.states), labels=_texts(rows.labels))
+
+
+def _texts(texts: Collection[str]) -> pb.Texts:
+    places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
+    return pb.Texts(distinct=list(places), places=list(map(places.__getitem__, texts)))
 
 
 def _requests(rows: RequestRows) -> pb.Requests:
@@ -112,10 +136,20 @@ def _transfers(rows: TransferRows) -> pb.Transfers:
         unknown_sources=[source for source, _ in rows.unknown_pairs],
         unknown_targets=[target for _, target in rows.unknown_pairs],
     )
-    for name, values in rows.optional.items():
-        getattr(message, f"{BY_NAME[name].noun}_rows").extend(values)
-        getattr(message, BY_NAME[name].plural).extend(values.values())
+    for column in _NAMED:
+        if values := rows.optional.get(column.name):
+            getattr(message, f"{column.noun}_rows").extend(values)
+            getattr(message, column.plural).extend(values.values())
+    for column in _NUMBERED.values():
+        if values := rows.optional.get(column.name):
+            message.columns.append(_numbered(column, values))
     return message
+
+
+def _numbered(column: Column, values: Mapping[int, Any]) -> pb.Column:
+    if column.kind.is_number:
+        return pb.Column(number=column.number, rows=list(values), numbers=list(map(int, values.values())))
+    return pb.Column(number=column.number, rows=list(values), texts=_texts(values.values()))
 
 
 def decode_blocks(body: bytes) -> Iterator[Block]:
@@ -142,7 +176,8 @@ def _opened_head(message: pb.Block) -> StateHead:
         raise StateNewer(f"rows of version {head.version}, and this program knows {VERSION}")
     if head.version < VERSION:
         raise StateInvalid(f"rows of version {head.version}, which no program wrote")
-    return to_value(StateHead, head)
+    currencies = tuple([to_value(Currency, one) for one in head.currencies])
+    return to_value(StateHead, head, currencies=currencies or (DEFAULT_CURRENCY,))
 
 
 def _opened_accounts(message: pb.Block) -> AccountRows:
@@ -153,7 +188,31 @@ def _opened_accounts(message: pb.Block) -> AccountRows:
         initial_balances=array("q", rows.initial_balances),
         created_indexes=_column(rows.created_index_steps),
         created_times=_column(rows.created_time_steps),
+        settings=_opened_settings(rows.settings) if rows.HasField("settings") else None,
     )
+
+
+def _opened_settings(rows: pb.Settings) -> SettingsRows:
+    try:
+        currencies = array("H", rows.currencies)
+    except OverflowError:
+        raise StateInvalid("the number of a currency that leaves 16 bits") from None
+    return SettingsRows(
+        currencies=currencies,
+        floors=rows.floors[:],
+        ceilings=rows.ceilings[:],
+        states=[known(_STATES, state, "state of an account") for state in _opened_texts(rows.states)],
+        labels=_opened_texts(rows.labels),
+        updated_indexes=array("Q", rows.updated_indexes),
+    )
+
+
+def _opened_texts(texts: pb.Texts) -> list[str]:
+    """Return the texts. Equal ones are one object, so they take memory only once."""
+    try:
+        return list(map(texts.distinct[:].__getitem__, texts.places))
+    except IndexError:
+        raise StateInvalid("a place without a text") from None
 
 
 def _opened_requests(message: pb.Block) -> RequestRows:
@@ -185,12 +244,32 @@ def _opened_transfers(message: pb.Block) -> TransferRows:
         statuses=rows.statuses,
         available=array("q", rows.available),
         unknown_pairs=[(AccountId(source), AccountId(target)) for source, target in unknown_pairs],
-        optional={column.name: values for column in OPTIONAL if (values := _by_row(column, rows))},
+        optional=_opened_optional(rows),
     )
 
 
-def _by_row(column: Column, message: pb.Transfers) -> dict[int, Any]:
-    numbers, values = getattr(message, f"{column.noun}_rows"), getattr(message, column.plural)
+def _opened_optional(message: pb.Transfers) -> dict[str, dict[int, Any]]:
+    found = {
+        column.name: _by_row(column, getattr(message, f"{column.noun}_rows"), getattr(message, column.plural))
+        for column in _NAMED
+    }
+    for stored in message.columns:
+        column = _NUMBERED.get(stored.number)
+        if column is None:
+            raise StateNewer(f"a column with the number {stored.number}, which this program does not know")
+        if column.name in found:
+            raise StateInvalid(f"the column {column.name} twice")
+        found[column.name] = _by_row(column, stored.rows, _opened_values(column, stored))
+    return {name: values for name, values in found.items() if values}
+
+
+def _opened_values(column: Column, stored: pb.Column) -> Sequence[Any]:
+    if column.kind is Kind.FLAG:
+        return list(map(bool, stored.numbers))
+    return stored.numbers if column.kind.is_number else _opened_texts(stored.texts)
+
+
+def _by_row(column: Column, numbers: Sequence[int], values: Sequence[Any]) -> dict[int, Any]:
     by_row = dict(zip(numbers, values, strict=False))
     if not len(by_row) == len(numbers) == len(values):
         raise StateInvalid(f"{column.noun}s that do not fit their rows")

@@ -5,27 +5,30 @@ or StateInvalid.
 import re
 from array import array
 
+import attrs
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from bankd.core.columns import OPTIONAL
+from bankd.core.columns import STORED, Kind
 from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
     AccountRows,
     EntryRows,
     RequestRows,
+    SettingsRows,
     StateHead,
     StateInvalid,
     StateNewer,
     TransferRows,
 )
 from bankd.pb import snapshot_pb2 as pb
-from bankd.types import BALANCE_MAX
+from bankd.storage.snapshots.format import CHUNK_BYTES_MAX
+from bankd.types import BALANCE_MAX, BALANCE_MIN, DEFAULT_CURRENCY, AccountState, Currency
 from bankd.wire.snapshot_rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
 from tests.core.ledger.bank import eventful_bank
-from tests.core.test_columns import largest_value
+from tests.storage.rows import largest_rows
 from tests.wire.strategies import money, text, u32, u64
 
 UNKNOWN_FIELD = b"\xf2\x06\x05newer"  # field 110, a string
@@ -48,9 +51,32 @@ def column(typecode, values):
 
 ascending = st.lists(u64, max_size=4).map(lambda drawn: array("Q", sorted(drawn)))
 ids = st.lists(text, max_size=4)
+amounts = st.lists(money, max_size=4)
+currencies = st.lists(st.builds(Currency, text, u32, st.booleans()), min_size=1, max_size=3).map(tuple)
+states = st.lists(st.sampled_from(AccountState), max_size=4)
+account_settings = st.builds(SettingsRows, column("H", st.integers(0, 999)), amounts, amounts, states, ids, ascending)
+
+
+def values_by_row(name):
+    kind = STORED[name].kind
+    values = st.just(True) if kind is Kind.FLAG else money if kind.is_number else text
+    return st.tuples(st.just(name), st.dictionaries(u32, values, min_size=1, max_size=3))
+
+
 blocks = st.one_of(
-    st.builds(StateHead, u64, u64, st.binary(max_size=16), money, u64, u64, u64, u64),
-    st.builds(AccountRows, ids, st.lists(money, max_size=4), column("q", money), ascending, ascending),
+    st.builds(
+        StateHead,
+        u64,
+        u64,
+        st.binary(max_size=16),
+        money,
+        u64,
+        u64,
+        u64,
+        u64,
+        st.just((DEFAULT_CURRENCY,)) | currencies,
+    ),
+    st.builds(AccountRows, ids, amounts, column("q", money), ascending, ascending, st.none() | account_settings),
     st.builds(RequestRows, ids, ids, column("q", money), ascending, st.binary(max_size=4)),
     st.builds(EntryRows, ascending, ascending, ascending),
     st.builds(
@@ -62,9 +88,7 @@ blocks = st.one_of(
         st.binary(max_size=4),
         column("q", money),
         st.lists(st.tuples(text, text), max_size=2),
-        st.dictionaries(
-            st.sampled_from(["memo", "reference", "reverses"]), st.dictionaries(u32, text, min_size=1, max_size=3)
-        ),
+        st.lists(st.sampled_from(list(STORED)).flatmap(values_by_row), max_size=4).map(dict),
     ),
 )
 
@@ -100,23 +124,17 @@ def test_the_largest_block_of_each_kind_stays_below_its_bound():
     most = array("q", [BALANCE_MAX]) * ROWS_MAX
     rising = array("Q", [n << 52 for n in range(ROWS_MAX)])
     number = array("I", [2**32 - 1]) * ROWS_MAX
+    rows, least = attrs.evolve(largest_rows(), sources=number, targets=number), [BALANCE_MIN] * ROWS_MAX
+    labels, states = list(rows.optional["labels"].values()), [AccountState.NO_CREDITS] * ROWS_MAX
+    of_accounts = SettingsRows(array("H", [999]) * ROWS_MAX, least, least, states, labels, rising)
     largest = [
-        AccountRows(accounts, list(most), most, rising, rising),
+        AccountRows(accounts, least, most, rising, rising, of_accounts),
         RequestRows(tx_ids, accounts, most, rising, bytes(ROWS_MAX)),
         EntryRows(rising, rising, rising),
-        TransferRows(
-            tx_ids,
-            number,
-            number,
-            most,
-            bytes(ROWS_MAX),
-            most,
-            [(accounts[0], accounts[0])] * ROWS_MAX,
-            {one.name: dict.fromkeys(range(ROWS_MAX), largest_value(one)) for one in OPTIONAL},
-        ),
+        rows,
     ]
     sizes = [len(encode_block(block)) for block in largest]
-    assert max(sizes) < BLOCK_BYTES_MAX
+    assert max(sizes) < BLOCK_BYTES_MAX <= CHUNK_BYTES_MAX
     assert max(sizes) > BLOCK_BYTES_MAX * 3 // 4, "the bound says nothing"
 
 
@@ -137,9 +155,27 @@ def test_a_newer_version_is_told_apart_from_damage():
         list(decode_blocks(sealed(pb.Block(head=pb.Head(version=2)))))
 
 
+def with_columns(*columns):
+    return sealed(pb.Block(transfers=pb.Transfers(columns=columns)))
+
+
+def with_settings(**fields):
+    return sealed(pb.Block(accounts=pb.Accounts(settings=pb.Settings(**fields))))
+
+
+def test_a_column_of_a_later_program_is_never_left_unread():
+    with pytest.raises(StateNewer, match="column with the number 99"):
+        list(decode_blocks(with_columns(pb.Column(number=99, rows=[0], numbers=[1]))))
+
+
 @pytest.mark.parametrize(
     ("body", "words"),
     [
+        (with_columns(pb.Column(number=10, rows=[0, 1], numbers=[1])), "legs that do not fit their rows"),
+        (with_columns(pb.Column(number=10), pb.Column(number=10)), "the column leg twice"),
+        (with_columns(pb.Column(number=9, rows=[0], texts=pb.Texts(places=[0]))), "a place without a text"),
+        (with_settings(currencies=[2**16]), "leaves 16 bits"),
+        (with_settings(states=pb.Texts(distinct=["ajar"], places=[0])), "unknown state of an account ajar"),
         (b"\xff\xff", "2 bytes that are not a valid SealedBlocks"),
         (b"\x0a\x02\x0a\xff", "2 bytes that are not a valid Block"),
         (sealed(pb.Block()), "unknown kind of block None"),

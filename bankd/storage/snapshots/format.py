@@ -1,6 +1,6 @@
 """Encode and decode the bytes of a snapshot file. This module does no I/O.
 
-A snapshot is one state of the ledger, cut into chunks of at most 1 MiB; their content is up to the caller. Each chunk
+A snapshot is one state of the ledger, cut into chunks of at most 2 MiB; their content is up to the caller. Each chunk
 is compressed separately, so reading and writing hold only one in memory. All numbers are little-endian.
 
     header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns ·
@@ -22,7 +22,7 @@ bytes and the content id may differ too. The transfer then starts again, and not
 A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format
 is the cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it
 knows. Format 3 added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6
-history files, and format 7 those of requests.
+history files, format 7 those of requests, and format 8 transactions, currencies and the settings of accounts.
 
 The oldest transfers and requests are in history files (history/format.py), which the snapshot lists. Nodes and backups
 treat a snapshot and its history files as one *stream*: the snapshot's file, then each history file in order. The
@@ -52,7 +52,8 @@ from bankd.storage.files.damage import damaged
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, STATE_SUFFIX
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
-CHUNK_BYTES_MAX: Final = 1 << 20  # of content; this bounds the time and the memory that one step takes
+CHUNK_BYTES: Final = 1 << 20  # of content, where a node cuts; this bounds the time and the memory that one step takes
+CHUNK_BYTES_MAX: Final = 2 << 20  # since format 8, one block of rows can have more than CHUNK_BYTES, and is not cut
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
 CONTENT_ID_BYTES: Final = 16
 DIGEST_BYTES: Final = 16
