@@ -26,7 +26,7 @@ from bankd.snapshot.indexing import Indexer
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.snapshot.restore import Restored, State, restore
 from bankd.storage.files.damage import SnapshotDamaged
-from bankd.storage.history.account_table import AccountColumns, Balances
+from bankd.storage.history.account_table import AccountColumns, AccountTable, Balances
 from bankd.storage.history.id_index import ROWS_END
 from bankd.storage.history.id_table import TableBuilder
 from bankd.storage.history.store import HistoryStore
@@ -40,7 +40,7 @@ ACCOUNTS_STEP: Final = 2_000  # whose balances are asked for in one step of a mi
 PAGES_STEP: Final = 8  # of the table by account, in the same time
 BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos
 
-Encode = Callable[[HistoryWriter, TableBuilder, range], Work[None]]  # passes these rows to both
+Written = tuple[HistoryFile, TableBuilder]  # a new file, and its ids
 
 
 def extend_history(
@@ -67,11 +67,11 @@ def extend_history(
         yield from blocking(lambda: store.require_room(total, () if filed is None else filed.files))
     done = 0
     for kind, firsts in due.items():
-        encode: Encode = partial(_encode_requests, state)
+        write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
         if kind is RowKind.TRANSFERS and firsts:
-            encode = partial(_encode_transfers, state, (yield from _first_balances(state)))
+            write = partial(_write_transfers, store, state, (yield from _first_balances(state)))
         for first in firsts:
-            file, ids = yield from _write_file(store, kind, range(first, first + firsts.step), encode)
+            file, ids = yield from write(range(first, first + firsts.step))
             files[kind] += (file,)
             filed = yield from indexer.add([one for listed in files.values() for one in listed], collected={file: ids})
             done += firsts.step
@@ -99,49 +99,65 @@ def _first_balances(state: FrozenState) -> Work[Balances]:
     return np.array(balances, np.int64)
 
 
-def _write_file(
-    store: HistoryStore, kind: RowKind, rows: range, encode: Encode
-) -> Work[tuple[HistoryFile, TableBuilder]]:
-    """Write one file. Return it, and its ids."""
-    writer = yield from blocking(lambda: HistoryWriter(store, kind, rows.start, len(rows)))
+def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances, rows: range) -> Work[Written]:
+    """`balances`: before the first row. Afterwards they are those behind the last one.
+
+    This goes through the rows twice, because a file begins with its format, which depends on all of them.
+    """
+    columns, ids = AccountColumns(), TableBuilder(rows.start)
+    for begin, end in _blocks(rows):
+        block = state.transfer_rows(begin, end)
+        columns.add(block)
+        ids.add(block.ids, block)
+        yield None
+    table = yield from blocking(partial(columns.table, rows.start, balances))
+    del columns  # they are as large as the table
+    encode = partial(_encode_transfers, state, rows, table)
+    return (yield from _write_file(store, RowKind.TRANSFERS, rows, table.format, encode)), ids
+
+
+def _write_requests(store: HistoryStore, state: FrozenState, rows: range) -> Work[Written]:
     ids = TableBuilder(rows.start)
+    return (yield from _write_file(store, RowKind.REQUESTS, rows, 1, partial(_encode_requests, state, rows, ids))), ids
+
+
+def _write_file(
+    store: HistoryStore, kind: RowKind, rows: range, format_: int, encode: Callable[[HistoryWriter], Work[None]]
+) -> Work[HistoryFile]:
+    writer = yield from blocking(lambda: HistoryWriter(store, kind, rows.start, len(rows), format_))
     try:
-        yield from encode(writer, ids, rows)
-        return (yield from blocking(lambda: writer.seal(rows.start // len(rows)))), ids
+        yield from encode(writer)
+        return (yield from blocking(lambda: writer.seal(rows.start // len(rows))))
     except DiskFailed:
         yield from blocking(writer.abandon)
         raise
 
 
-def _encode_transfers(
-    state: FrozenState, balances: Balances, writer: HistoryWriter, ids: TableBuilder, rows: range
-) -> Work[None]:
-    """`balances`: before the first row. Afterwards they are those behind the last one."""
-    columns = AccountColumns()
-    for count, begin in enumerate(rows[::ROWS_MAX], 1):
-        end = min(begin + ROWS_MAX, rows.stop)
-        block = state.transfer_rows(begin, end)
-        writer.encode(state.entry_rows(begin, end), block)
-        columns.add(block)
-        yield None
-        ids.add(block.ids, block)
+def _encode_transfers(state: FrozenState, rows: range, table: AccountTable, writer: HistoryWriter) -> Work[None]:
+    for count, (begin, end) in enumerate(_blocks(rows), 1):
+        writer.encode(state.entry_rows(begin, end), state.transfer_rows(begin, end))
         yield None
         if count % BLOCKS_STEP == 0:
             yield from blocking(writer.flush)
     # The pages are cut on the event loop: in a thread, each of their many small steps would wait for the
     # interpreter's lock.
-    for count, page in enumerate((yield from blocking(lambda: columns.pages(rows.start, balances))), 1):
+    for count, page in enumerate(table.pages, 1):
         writer.add_page(page)
         if count % PAGES_STEP == 0:
             yield None
 
 
-def _encode_requests(state: FrozenState, writer: HistoryWriter, ids: TableBuilder, rows: range) -> Work[None]:
-    for begin in rows[::ROWS_MAX]:
-        block = state.request_rows(begin, min(begin + ROWS_MAX, rows.stop))
+def _encode_requests(state: FrozenState, rows: range, ids: TableBuilder, writer: HistoryWriter) -> Work[None]:
+    for begin, end in _blocks(rows):
+        block = state.request_rows(begin, end)
         writer.encode_requests(block)
         ids.add(block.ids)
         yield None
+
+
+def _blocks(rows: range) -> list[tuple[int, int]]:
+    """Return the first row of each block, and the row after its last."""
+    return [(begin, min(begin + ROWS_MAX, rows.stop)) for begin in rows[::ROWS_MAX]]
 
 
 def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_report) -> Restored | None:

@@ -58,7 +58,7 @@ def write_backup(directory: Path, files: int, accounts: int, file_rows: int = FI
             writer.encode(entry, block)
             columns.add(block)
             ids.add(block.ids)
-        for page in columns.pages(rows.start, balances):
+        for page in columns.table(rows.start, balances).pages:
             writer.add_page(page)
         written.append(writer.seal(number))
         run_blocking(indexer.add(written, collected={written[-1]: ids}))

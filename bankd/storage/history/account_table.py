@@ -16,7 +16,7 @@ import numpy.typing as npt
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.storage.history.columns import pack_numbers_head
-from bankd.storage.history.format import PAGE_ENTRIES
+from bankd.storage.history.format import PAGE_ENTRIES, fits_format_1
 from bankd.types import TransferStatus
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
@@ -31,6 +31,14 @@ class EncodedPage:
     row: int
 
 
+@attrs.frozen(eq=False)
+class AccountTable:
+    """The table of one file. `format` is that of the file, which is known only now: a negative balance needs 2."""
+
+    pages: Iterator[EncodedPage]
+    format: int
+
+
 @attrs.define(eq=False)
 class AccountColumns:
     """Collects the columns of a file's rows from which the account table is computed."""
@@ -39,21 +47,24 @@ class AccountColumns:
     _targets: list[bytes] = attrs.field(factory=list)
     _amounts: list[bytes] = attrs.field(factory=list)
     _statuses: list[bytes] = attrs.field(factory=list)
+    _format: int = 1  # that the rows need
 
     def add(self, rows: TransferRows) -> None:
         self._sources.append(rows.sources.tobytes())
         self._targets.append(rows.targets.tobytes())
         self._amounts.append(rows.amounts.tobytes())
         self._statuses.append(rows.statuses)
+        if not fits_format_1(rows):
+            self._format = 2
 
-    def pages(self, first_row: int, balances: Balances) -> Iterator[EncodedPage]:
-        """Return the pages of the table for the collected rows, the first of which is `first_row`.
+    def table(self, first_row: int, balances: Balances) -> AccountTable:
+        """Return the table for the collected rows, the first of which is `first_row`.
 
         `balances` holds the balances before the first row, and is updated in place to those after the last row.
         """
         accounts, entry_rows, sums = self._entries(first_row)
         if not len(accounts):  # no transfer of the file names an account that exists
-            return iter(())
+            return AccountTable(iter(()), self._format)
         is_first = np.concatenate(([True], accounts[1:] != accounts[:-1]))[: len(accounts)]
         firsts = np.flatnonzero(is_first)
         before = np.where(firsts > 0, sums[firsts - 1], 0)
@@ -61,7 +72,7 @@ class AccountColumns:
         held += sums
         lasts = np.append(firsts[1:], len(accounts)) - 1
         balances[accounts[firsts]] = held[lasts]
-        return _cut(accounts, entry_rows, held)
+        return AccountTable(_cut(accounts, entry_rows, held), 2 if held.min() < 0 else self._format)
 
     def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
         """Return the account and the row of each entry, in the table's order, and the running sum of their amounts.
@@ -93,6 +104,6 @@ def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[A
 def encode_array(values: npt.NDArray[Any]) -> bytes:
     """Encode an array to the same bytes as `columns.encode_numbers`."""
     least = values.min()
-    head = pack_numbers_head(len(values), int(least), int(values.max()))
-    width = head[4]
+    head, width = pack_numbers_head(len(values), int(least), int(values.max()))
+    # A difference may pass 63 bits. It wraps around, and is right as an unsigned number.
     return head if not width else head + (values - least).astype(f"<u{width}").tobytes()

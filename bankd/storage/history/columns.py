@@ -1,4 +1,4 @@
-"""Encode and decode the columns of a history file: numbers, texts and ids.
+"""Encode and decode the columns of a history file: numbers, texts, ids, and sets of rows.
 
 This module does no I/O. It uses no library either, because these bytes must never change.
 
@@ -6,8 +6,14 @@ This module does no I/O. It uses no library either, because these bytes must nev
     texts     numbers (bytes of each) · u32 bytes of all · UTF-8
     ids       numbers (places of those that are texts) · these texts · 16 bytes for each other one, a canonical UUID
 
-All numbers are little-endian and not negative. A value can be read without those before it, so one transfer costs no
-more than finding its block.
+Format 2 adds these:
+
+    signed    numbers. If the least is negative, 128 is added to the u8, and the u64 is its absolute value
+    repeated  texts (the distinct ones, in the order in which they first occur) · numbers (the place of each among them)
+    bitmap    u32 bytes · one bit for each row, from the lowest on, without zero bytes at the end
+
+All numbers are little-endian. A value can be read without those before it, so one transfer costs no more than finding
+its block.
 
 `ColumnReader` trusts no length in the data. It raises ValueError for invalid columns. The checksums were verified
 before, so such an error means that the program that wrote the file has a bug.
@@ -20,7 +26,7 @@ import re
 import sys
 from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import accumulate, pairwise
 from struct import Struct
 from typing import Final, Literal
@@ -29,6 +35,7 @@ import attrs
 
 _NUMBERS: Final = Struct("<IBQ")
 _BYTES: Final = Struct("<I")
+_NEGATIVE: Final = 128
 _TOO_SHORT: Final = "the end of the bytes within a column"
 _CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
     1: "B",
@@ -72,13 +79,9 @@ class Numbers:
         return bisect_left(self.steps, value - self.least)
 
     def find(self, value: int) -> int | None:
-        """Return the first place of a value, or None."""
-        if self.steps is None:
-            return 0 if self.count and self.least == value else None
-        try:
-            return self.steps.tolist().index(value - self.least)
-        except ValueError:
-            return None
+        """Return the first place of a value, or None. The column must be sorted."""
+        place = self.count_below(value)
+        return place if place < self.count and self[place] == value else None
 
     def total(self, end: int) -> int:
         """Return the sum of the values before place `end`."""
@@ -129,12 +132,61 @@ class Ids:
         return [texts[place] if place in texts else next(rest) for place in range(len(texts) + len(uuids))]
 
 
+@attrs.define(eq=False)
+class RepeatedTexts:
+    distinct: Texts
+    places: Numbers
+
+    def __len__(self) -> int:
+        return len(self.places)
+
+    def __getitem__(self, place: int) -> str:
+        return self.distinct[self.places[place]]
+
+    def values(self) -> list[str]:
+        return list(map(self.distinct.values().__getitem__, self.places.values()))
+
+
+@attrs.define(eq=False)
+class Flags:
+    """The values of a flag. They take no bytes, because a row in which it is false has no value."""
+
+    count: int
+
+    def __len__(self) -> int:
+        return self.count
+
+    def __getitem__(self, place: int) -> bool:
+        return True
+
+    def values(self) -> list[bool]:
+        return [True] * self.count
+
+
+@attrs.define(eq=False)
+class Bitmap:
+    """A set of rows. It is read like a sorted column of their numbers."""
+
+    bits: int
+
+    def __len__(self) -> int:
+        return self.bits.bit_count()
+
+    def values(self) -> list[int]:
+        return [row for row, digit in enumerate(reversed(f"{self.bits:b}")) if digit == "1"]
+
+    def find(self, row: int) -> int | None:
+        """Return how many rows of the set come before this one, or None if it is not in the set."""
+        bit = 1 << row
+        return (self.bits & (bit - 1)).bit_count() if self.bits & bit else None
+
+
 def encode_numbers(values: Sequence[int]) -> bytes:
+    """Encode numbers. If one is negative, they must be read as signed ones."""
     if not values:
         return _NUMBERS.pack(0, 0, 0)
     least, most = min(values), max(values)
-    head = pack_numbers_head(len(values), least, most)
-    width = head[4]
+    head, width = pack_numbers_head(len(values), least, most)
     if not width:
         return head
     steps = array(_CODES[width], [value - least for value in values] if least else values)
@@ -143,17 +195,28 @@ def encode_numbers(values: Sequence[int]) -> bytes:
     return head + steps.tobytes()
 
 
-def pack_numbers_head(count: int, least: int, most: int) -> bytes:
-    """Encode the head of a column of numbers. Its fifth byte is the size of each difference."""
+def pack_numbers_head(count: int, least: int, most: int) -> tuple[bytes, int]:
+    """Return the head of a column of numbers, and the size of each difference that follows it."""
     span = most - least
     width = 0 if not span else next(width for width in _CODES if not span >> 8 * width)
-    return _NUMBERS.pack(count, width, least)
+    return _NUMBERS.pack(count, width + _NEGATIVE * (least < 0), abs(least)), width
 
 
 def encode_texts(texts: Sequence[str]) -> bytes:
     encoded = [text.encode() for text in texts]
     data = b"".join(encoded)
     return encode_numbers(list(map(len, encoded))) + _BYTES.pack(len(data)) + data
+
+
+def encode_repeated(texts: Sequence[str]) -> bytes:
+    places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
+    return encode_texts(list(places)) + encode_numbers(list(map(places.__getitem__, texts)))
+
+
+def encode_bitmap(rows: Iterable[int]) -> bytes:
+    bits = sum([1 << row for row in rows])
+    data = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
+    return _BYTES.pack(len(data)) + data
 
 
 def encode_ids(ids: Sequence[str]) -> bytes:
@@ -212,13 +275,15 @@ class ColumnReader:
         self._at = 0
         self._count_max = count_max
 
-    def numbers(self) -> Numbers:
+    def numbers(self, *, signed: bool = False) -> Numbers:
         begin = self._at + _NUMBERS.size
         if begin > len(self._data):
             raise ValueError(_TOO_SHORT)
         count, width, least = _NUMBERS.unpack_from(self._data, self._at)
         if count > self._count_max:  # equal values take no bytes, so the data does not limit their count
             raise ValueError(f"a column of {count} numbers")
+        if signed and width >= _NEGATIVE:
+            width, least = width - _NEGATIVE, -least
         if not width:
             self._at = begin
             return Numbers(count, least, None) if count else _NO_NUMBERS
@@ -257,6 +322,16 @@ class ColumnReader:
         if len(places) != len(texts) or len(uuids) % _UUID_BYTES:
             raise ValueError("ids that do not fit their places")
         return Ids(places, texts, uuids)
+
+    def repeated(self) -> RepeatedTexts:
+        return RepeatedTexts(self.texts(), self.numbers())
+
+    def bitmap(self) -> Bitmap:
+        return Bitmap(int.from_bytes(self._bytes(), "little"))
+
+    @property
+    def has_more(self) -> bool:
+        return self._at < len(self._data)
 
     def end(self) -> None:
         """Check that everything was read."""

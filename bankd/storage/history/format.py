@@ -1,4 +1,4 @@
-"""Encode and decode history files. This module does no I/O.
+"""Encode and decode the blocks and pages of history files. This module does no I/O.
 
 A history file holds consecutive recorded transfers in blocks of 512, and a table that finds the transfers of one
 account. It never changes, and equal transfers give equal files: on every node, in every cluster that was restored from
@@ -11,11 +11,16 @@ nothing that a library encodes.
     page       of the table by account; see `AccountPage`
     ...
     directory  columns: bytes, checksums, first log indexes and first times of the blocks;
-               bytes, checksums, first accounts and first rows of the pages
+               bytes, checksums, first accounts and first rows of the pages;
+               in format 2: the earliest and the latest value date of each block
     footer     u32 bytes of the directory · u32 CRC32C of the head and the directory · magic
 
-The module `columns` encodes each column. Rows are counted from the bank's first one. The content id is a BLAKE2b hash
-of all bytes.
+The module `columns` encodes each column, and `directory` the head, the directory and the footer. Rows are counted from
+the bank's first one. The content id is a BLAKE2b hash of all bytes.
+
+Format 2 extends format 1 by what came with cluster version 7: negative numbers, the reasons after the first five, and
+numbered columns. A file has format 1 whenever its content fits it. The cluster version must not choose the format,
+because one node may write a file before the version is raised, and another node the same file afterwards.
 
 A file of requests to open an account has another magic and other blocks (`encode_requests`). It has no times and no
 table.
@@ -27,43 +32,44 @@ each kind.
 import hashlib
 import re
 from array import array
-from collections.abc import Callable, Mapping, Sequence
-from struct import Struct
+from bisect import bisect_left
+from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
-from fastcrc.crc32 import iscsi as crc32c
 
-from bankd.core.columns import OPTIONAL, Kind
+from bankd.core.columns import STORED, Column, Kind
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
-from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.storage.files.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
-from bankd.storage.history.columns import ColumnReader, Ids, Numbers, Texts, encode_ids, encode_numbers, encode_texts
-from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId
+from bankd.storage.history.columns import (
+    Bitmap,
+    ColumnReader,
+    Flags,
+    Ids,
+    Numbers,
+    RepeatedTexts,
+    Texts,
+    encode_bitmap,
+    encode_ids,
+    encode_numbers,
+    encode_repeated,
+    encode_texts,
+)
+from bankd.types import AccountId, LogIndex, Reason, TimeNs, TxId
 
-FORMAT: Final = 1  # another one needs a new cluster version: all nodes must write the same files
-MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
 SUFFIXES: Final[Mapping[RowKind, str]] = {RowKind.TRANSFERS: HISTORY_SUFFIX, RowKind.REQUESTS: REQUESTS_SUFFIX}
 CONTENT_ID_BYTES: Final = 16
-BLOCK_BYTES_MAX: Final = 1 << 20  # with the longest ids and texts it has less than 512 KiB
 PAGE_ENTRIES: Final = 1024  # of the table by account: a page has about 10 KB
-DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
-PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
-_END_MAGIC: Final = b"HISTEND\n"
-_HEAD: Final = Struct("<8sIIQ")
-_FOOTER: Final = Struct("<II8s")
-HEAD_BYTES: Final = _HEAD.size
-FOOTER_BYTES: Final = _FOOTER.size
 
-# How the values of an optional column are written, and how they are read.
-_CODECS: Final[Mapping[Kind, tuple[Callable[[list[Any]], bytes], Callable[[ColumnReader], Texts | Ids | Numbers]]]] = {
-    Kind.TEXT: (encode_texts, ColumnReader.texts),
-    Kind.ID: (encode_ids, ColumnReader.ids),
-    Kind.NUMBER: (encode_numbers, ColumnReader.numbers),
-}
-_INVALID_ACCOUNT: Final = int(TransferStatus.COMMITTED_INVALID_ACCOUNT)
+# Every block has the columns of format 1, even if they are empty. Each later one is there only if a row has a value.
+_ALWAYS: Final = tuple(column for column in STORED.values() if column.since < TRANSACTIONS_SINCE)
+_NUMBERED: Final = {column.number: column for column in STORED.values() if column not in _ALWAYS}
+_REASONS: Final = {reason.value: (reason, reason.status) for reason in Reason}
+_OK: Final = int(Reason.OK)
 _NAME: Final = re.compile(rf"\d{{10}}-([0-9a-f]{{32}})(?:{'|'.join(map(re.escape, SUFFIXES.values()))})", re.ASCII)
 
 
@@ -84,8 +90,25 @@ def content_hash() -> "hashlib.blake2b":
 # Blocks
 
 
+def fits_format_1(rows: TransferRows) -> bool:
+    """Whether a block of format 1 can hold these rows. The balances in the table by account decide, too."""
+    return (
+        max(rows.statuses) <= Reason.INVALID_REVERSAL
+        and min(rows.available, default=0) >= 0
+        and not _numbered_columns(rows)
+    )
+
+
+def _numbered_columns(rows: TransferRows) -> list[Column]:
+    return [column for column in _NUMBERED.values() if rows.optional.get(column.name)]
+
+
 def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
-    """Encode a block. `entries` has the runs of these rows, and the first run begins with the first row."""
+    """Encode a block. `entries` has the runs of these rows, and the first run begins with the first row.
+
+    If rows have values in numbered columns, the block ends with the numbers of these columns, and then for each a
+    bitmap of its rows and their values. So a block that fits format 1 has the same bytes in both formats.
+    """
     unknown = [id_ for pair in rows.unknown_pairs for id_ in pair]
     columns = [
         encode_numbers(entries.first_rows),
@@ -99,18 +122,29 @@ def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
         encode_numbers(rows.available),
         encode_texts(unknown),
     ]
-    for column in OPTIONAL:
-        values, (encode, _) = rows.optional.get(column.name, {}), _CODECS[column.kind]
+    for column in _ALWAYS:
+        values = rows.optional.get(column.name, {})
+        encode = encode_ids if column.kind is Kind.ID else encode_texts
         columns += (encode_numbers(list(values)), encode(list(values.values())))
+    if numbered := _numbered_columns(rows):
+        columns.append(encode_numbers([column.number for column in numbered]))
+        columns += [_encode_numbered(column, rows.optional[column.name]) for column in numbered]
     return b"".join(columns)
+
+
+def _encode_numbered(column: Column, values: Mapping[int, Any]) -> bytes:
+    if column.kind is Kind.FLAG:
+        return encode_bitmap(values)
+    encode = encode_numbers if column.kind.is_number else encode_repeated
+    return encode_bitmap(values) + encode(list(values.values()))
 
 
 @attrs.define(eq=False)
 class SparseColumn:
     """An optional column: the places of the rows that have a value, and these values."""
 
-    places: Numbers
-    values: Texts | Ids | Numbers
+    places: Numbers | Bitmap
+    values: Texts | Ids | Numbers | RepeatedTexts | Flags
 
     def get(self, row: int) -> Any:
         """Return the value of a row of the block, or None if it has none."""
@@ -138,6 +172,7 @@ class HistoryBlock:
     amounts: Numbers
     statuses: bytes
     available: Numbers
+    named: list[int]  # the rows of this block that have their two ids in `unknown`
     unknown: Texts
     optional: Mapping[str, SparseColumn]  # those in which a row has a value, by name
 
@@ -160,6 +195,11 @@ class HistoryBlock:
             optional={name: column.by_row() for name, column in self.optional.items()},
         )
 
+    def value(self, name: str, row: int) -> Any:
+        """Return what a row has in an optional column, or None if it has no value there."""
+        column = self.optional.get(name)
+        return None if column is None else column.get(row - self.first_row)
+
     def run_of(self, row: int) -> int:
         """Return which of the block's entries recorded a row."""
         return self.first_rows.count_below(row + 1) - 1
@@ -167,19 +207,17 @@ class HistoryBlock:
     def transfer(self, row: int) -> FiledTransfer:
         """Return the transfer in a row.
 
-        Files know accounts by number, so source and target have an id only if one of them was unknown.
+        Files know accounts by number, so source and target have an id only in a refused row that lacks a number.
         """
         run = self.run_of(row)
         row -= self.first_row
-        status, source, target = TransferStatus(self.statuses[row]), self.sources[row], self.targets[row]
+        (reason, status), source, target = _REASONS[self.statuses[row]], self.sources[row], self.targets[row]
         pair = AccountId(""), AccountId("")
-        missing: tuple[AccountId, ...] = ()
-        if status == _INVALID_ACCOUNT:
-            place = 2 * _count(self.statuses[:row], _INVALID_ACCOUNT)
+        if reason != _OK and NO_ACCOUNT in (source, target):
+            place = 2 * bisect_left(self.named, row)
             pair = AccountId(self.unknown[place]), AccountId(self.unknown[place + 1])
-            missing = missing_accounts(pair, source, target)
         available = None
-        if status in WITH_AVAILABLE:
+        if reason in WITH_AVAILABLE:
             available = self.available[_count(self.statuses[:row], *WITH_AVAILABLE)]
         record = TransferRecord(
             tx_id=TxId(self.ids[row]),
@@ -190,39 +228,56 @@ class HistoryBlock:
             index=LogIndex(self.indexes[run]),
             time_ns=TimeNs(self.times[run]),
             available=available,
-            optional={name: value for name, column in self.optional.items() if (value := column.get(row))},
-            missing=missing,
+            optional={name: value for name, one in self.optional.items() if (value := one.get(row)) is not None},
+            reason=reason,
         )
         return FiledTransfer(source, target, record)
 
 
 def decode_block(data: bytes, first_row: int) -> HistoryBlock:
-    """Decode a block, and check that its columns fit together. No other value is checked.
+    """Decode a block of either format, and check that its columns fit together. No other value is checked.
 
     Raises ValueError if the bytes are not a block that begins with this row.
     """
     reader = ColumnReader(data, 2 * ROWS_MAX)  # each row may have two ids of unknown accounts
-    first_rows, indexes, times = reader.numbers(), reader.numbers(), reader.numbers()
+    runs = first_rows, indexes, times = reader.numbers(), reader.numbers(), reader.numbers()
     ids = reader.ids()
     sources, targets, amounts = reader.numbers(), reader.numbers(), reader.numbers()
-    statuses, available = reader.small_numbers(), reader.numbers()
+    statuses, available = reader.small_numbers(), reader.numbers(signed=True)
     unknown = reader.texts()
-    optional = {}
-    for column in OPTIONAL:
-        places, values = reader.numbers(), _CODECS[column.kind][1](reader)
-        _require(places.count == len(values), "texts")
-        if places.count:
-            optional[column.name] = SparseColumn(places, values)
+    optional = _decode_optional(reader)
     reader.end()
-    block = HistoryBlock(
-        first_row, first_rows, indexes, times, ids, sources, targets, amounts, statuses, available, unknown, optional
-    )
     rows = len(statuses)
     _require(0 < rows <= ROWS_MAX and {len(ids), len(sources), len(targets), len(amounts)} == {rows}, "rows")
     _require(len(first_rows) == len(indexes) == len(times) > 0 == first_rows[0] - first_row, "runs")
     _require(len(available) == _count(statuses, *WITH_AVAILABLE), "balances")
-    _require(len(unknown) == 2 * _count(statuses, _INVALID_ACCOUNT), "unknown accounts")
-    return block
+    lacks_numbers = NO_ACCOUNT in (sources.least, targets.least)  # otherwise the two columns need not be decoded
+    named = named_rows(statuses, sources.values(), targets.values()) if lacks_numbers else []
+    _require(len(unknown) == 2 * len(named), "unknown accounts")
+    return HistoryBlock(first_row, *runs, ids, sources, targets, amounts, statuses, available, named, unknown, optional)
+
+
+def _decode_optional(reader: ColumnReader) -> dict[str, SparseColumn]:
+    optional = {}
+    for column in _ALWAYS:
+        places, values = reader.numbers(), reader.ids() if column.kind is Kind.ID else reader.texts()
+        _require(places.count == len(values), "texts")
+        if places.count:
+            optional[column.name] = SparseColumn(places, values)
+    for number in reader.numbers().values() if reader.has_more else ():
+        if number not in _NUMBERED:
+            raise ValueError(f"a block with the column {number}, which this program does not know")
+        optional[_NUMBERED[number].name] = _decode_numbered(reader, _NUMBERED[number].kind)
+    return optional
+
+
+def _decode_numbered(reader: ColumnReader, kind: Kind) -> SparseColumn:
+    places = reader.bitmap()
+    if kind is Kind.FLAG:
+        return SparseColumn(places, Flags(len(places)))
+    values = reader.numbers(signed=True) if kind.is_number else reader.repeated()
+    _require(len(places) == len(values), "values")
+    return SparseColumn(places, values)
 
 
 def encode_requests(rows: RequestRows) -> bytes:
@@ -309,105 +364,8 @@ class AccountPage:
 def decode_page(data: bytes) -> AccountPage:
     """Decode a page of the table by account. Raises ValueError if the bytes are not one."""
     reader = ColumnReader(data, PAGE_ENTRIES)
-    page = AccountPage(reader.numbers(), reader.numbers(), reader.numbers(), reader.numbers())
+    page = AccountPage(reader.numbers(), reader.numbers(), reader.numbers(), reader.numbers(signed=True))
     reader.end()
     if not len(page.accounts) == len(page.ends) > 0 < len(page.rows) == len(page.balances) == page.ends[-1]:
         raise ValueError("a page of the table by account whose columns do not fit together")
     return page
-
-
-# Head, directory and footer
-
-
-@attrs.frozen(eq=False)
-class Parts:
-    """The offsets and checksums of the blocks, or of the pages of the table.
-
-    For a block, `keys` and `more_keys` have the log index and the time of its first row. For a page, they have the
-    account and the row of its first entry.
-    """
-
-    begins: Sequence[int]  # and at last where they end
-    crcs: Sequence[int]
-    keys: Sequence[int]
-    more_keys: Sequence[int]
-
-    def __len__(self) -> int:
-        return len(self.crcs)
-
-
-@attrs.define(eq=False)
-class PartsBuilder:
-    sizes: list[int] = attrs.field(factory=list)
-    crcs: list[int] = attrs.field(factory=list)
-    keys: list[int] = attrs.field(factory=list)
-    more_keys: list[int] = attrs.field(factory=list)
-
-    def add(self, data: bytes, key: int, more_key: int) -> None:
-        self.sizes.append(len(data))
-        self.crcs.append(crc32c(data))
-        self.keys.append(key)
-        self.more_keys.append(more_key)
-
-    def encode(self) -> bytes:
-        return b"".join(map(encode_numbers, (self.sizes, self.crcs, self.keys, self.more_keys)))
-
-
-@attrs.frozen(eq=False)
-class Directory:
-    kind: RowKind
-    first_row: int
-    rows: int
-    blocks: Parts
-    pages: Parts
-
-
-def encode_head(kind: RowKind, first_row: int, rows: int) -> bytes:
-    return _HEAD.pack(MAGICS[kind], FORMAT, rows, first_row)
-
-
-def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder) -> bytes:
-    """Return the directory and the footer."""
-    directory = blocks.encode() + pages.encode()
-    return directory + _FOOTER.pack(len(directory), crc32c(directory, crc32c(head)), _END_MAGIC)
-
-
-def directory_bytes(footer: bytes) -> int | None:
-    """Return the size of the directory before this footer, or None if it is not the footer of a history file."""
-    if len(footer) != FOOTER_BYTES:
-        return None
-    size, _, magic = _FOOTER.unpack(footer)
-    return int(size) if magic == _END_MAGIC and size <= DIRECTORY_BYTES_MAX else None
-
-
-def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: int) -> Directory:
-    """Return what a file of `size_bytes` holds, and where.
-
-    Raises ValueError: it is damaged, or of a format that this program does not know.
-    """
-    _, crc, _ = _FOOTER.unpack(footer)
-    if len(head) != HEAD_BYTES or crc32c(directory, crc32c(head)) != crc:
-        raise ValueError("a directory with a right checksum")
-    magic, format_, rows, first_row = _HEAD.unpack(head)
-    kind = next((kind for kind in RowKind if MAGICS[kind] == magic), None)
-    if kind is None or format_ != FORMAT:
-        raise ValueError(f"a history file of format {FORMAT}, not {format_}")
-    reader = ColumnReader(directory, PARTS_MAX)
-    blocks = _parts(reader, HEAD_BYTES)
-    pages = _parts(reader, blocks.begins[-1])
-    reader.end()
-    if pages.begins[-1] + len(directory) + FOOTER_BYTES != size_bytes or len(blocks) != -(-rows // ROWS_MAX):
-        raise ValueError("a directory that fits its file")
-    return Directory(kind, first_row, rows, blocks, pages)
-
-
-def _parts(reader: ColumnReader, begin: int) -> Parts:
-    sizes, crcs, keys, more_keys = (reader.numbers().values() for _ in range(4))
-    if not len(sizes) == len(crcs) == len(keys) == len(more_keys):
-        raise ValueError("a directory whose columns are equally long")
-    if sizes and max(sizes) > BLOCK_BYTES_MAX:
-        raise ValueError(f"parts of at most {BLOCK_BYTES_MAX} bytes")
-    begins = array("Q", [begin])
-    for size in sizes:
-        begins.append(begins[-1] + size)
-    return Parts(begins, crcs, keys, more_keys)

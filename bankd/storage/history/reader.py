@@ -17,18 +17,14 @@ from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.disk import Readable
+from bankd.storage.history.directory import FOOTER_BYTES, HEAD_BYTES, Parts, decode_directory, directory_bytes
 from bankd.storage.history.format import (
-    FOOTER_BYTES,
-    HEAD_BYTES,
     HistoryBlock,
-    Parts,
     RequestsBlock,
     content_hash,
     decode_block,
-    decode_directory,
     decode_page,
     decode_requests,
-    directory_bytes,
 )
 
 T = TypeVar("T")
@@ -71,6 +67,10 @@ class HistoryReader:
             raise damaged(path, end - directory_size, str(error)) from error
 
     @property
+    def format(self) -> int:
+        return self._directory.format
+
+    @property
     def first_row(self) -> int:
         return self._directory.first_row
 
@@ -90,6 +90,10 @@ class HistoryReader:
     def block(self, row: int) -> HistoryBlock:
         """Return the block of transfers that has this row."""
         return self._blocks(row, 1, decode_block)[0]
+
+    def may_have_value_date(self, row: int, date_min: str, date_max: str) -> bool:
+        """Whether the block with this row may have a value date within these bounds. This reads nothing."""
+        return self._directory.value_dates.may_have((row - self.first_row) // ROWS_MAX, date_min, date_max)
 
     def requests_block(self, row: int) -> RequestsBlock:
         """Return the block of requests that has this row."""

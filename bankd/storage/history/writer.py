@@ -7,33 +7,30 @@ Each call is one bounded piece of work. Encoding takes a fraction of a milliseco
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
 from bankd.storage.history.account_table import EncodedPage
-from bankd.storage.history.format import (
-    PartsBuilder,
-    content_hash,
-    encode_block,
-    encode_end,
-    encode_head,
-    encode_requests,
-)
+from bankd.storage.history.directory import PartsBuilder, ValueDatesBuilder, encode_end, encode_head
+from bankd.storage.history.format import content_hash, encode_block, encode_requests
 from bankd.storage.history.store import HistoryStore
 
 
 class HistoryWriter:
     """Writes one history file. `flush` and `seal` may raise DiskFull or DiskFailed; after that, call only `abandon`."""
 
-    def __init__(self, store: HistoryStore, kind: RowKind, first_row: int, rows: int) -> None:
+    def __init__(self, store: HistoryStore, kind: RowKind, first_row: int, rows: int, format_: int = 1) -> None:
+        """`format_` must be the lowest one that the content fits (`AccountTable.format`)."""
         self._kind = kind
         self._store = store
         self._draft = store.create("writing")
-        self._head = encode_head(kind, first_row, rows)
+        self._head = encode_head(kind, format_, first_row, rows)
         self._hash = content_hash()
         self._blocks, self._pages = PartsBuilder(), PartsBuilder()
+        self._value_dates = ValueDatesBuilder()
         self._encoded = [self._head]
 
     def encode(self, entries: EntryRows, rows: TransferRows) -> None:
         """Add the next block of transfers, in memory."""
         data = encode_block(entries, rows)
         self._blocks.add(data, entries.indexes[0], entries.times[0])
+        self._value_dates.add(rows.optional.get("value_date", {}).values())
         self._encoded.append(data)
 
     def encode_requests(self, rows: RequestRows) -> None:
@@ -56,7 +53,7 @@ class HistoryWriter:
 
     def seal(self, number: int) -> HistoryFile:
         """Make the file durable under its name. Call nothing afterwards."""
-        self._encoded.append(encode_end(self._head, self._blocks, self._pages))
+        self._encoded.append(encode_end(self._head, self._blocks, self._pages, self._value_dates))
         self.flush()
         file = HistoryFile(self._hash.digest(), self._draft.size, number, self._kind)
         self._store.add(self._draft, file)

@@ -12,6 +12,7 @@ import pytest
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
+from bankd.core.ledger.state.transfers import WITH_AVAILABLE
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.account_table import AccountColumns, encode_array
@@ -21,7 +22,7 @@ from bankd.storage.history.id_segment import BytesFile
 from bankd.storage.history.reader import HistoryReader, HistoryUnreadable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.history.writer import HistoryWriter
-from bankd.types import TransferStatus
+from bankd.types import Reason, TransferStatus
 from tests.storage.crashes import every_interruption, every_power_loss
 from tests.storage.histories import flips, new_disk
 
@@ -117,15 +118,15 @@ def uuid_of(draw):
 
 def write(store, blocks, number=0, first_row=0, opening=10**6, accounts=9):
     """Write a history file, and return what a snapshot would list."""
-    blocks = list(blocks)
-    writer = HistoryWriter(store, RowKind.TRANSFERS, first_row, sum(len(rows.ids) for _, rows in blocks))
-    columns = AccountColumns()
+    blocks, columns = list(blocks), AccountColumns()
+    for _, rows in blocks:
+        columns.add(rows)
+    table = columns.table(first_row, np.full(accounts + 1, opening, np.int64))
+    writer = HistoryWriter(store, RowKind.TRANSFERS, first_row, sum(len(rows.ids) for _, rows in blocks), table.format)
     try:
         for entries, rows in blocks:
             writer.encode(entries, rows)
-            columns.add(rows)
-        balances = np.full(accounts + 1, opening, np.int64)
-        for page in columns.pages(first_row, balances):
+        for page in table.pages:
             writer.add_page(page)
         return writer.seal(number)
     except DiskFailed:
@@ -163,7 +164,6 @@ def test_every_field_of_a_transfer_is_read_back():
         ("x", "y"),
         ("", ""),
     ]
-    assert [one.record.missing for one in read[2:4]] == [("bill",), ("x", "y")]
     assert read[6].record.reverses == UUID7
 
 
@@ -188,18 +188,16 @@ def transfers(entries, rows):
     runs = dict(zip(entries.first_rows, moments, strict=True))
     for place, status in enumerate(rows.statuses):
         moment = runs.get(entries.first_rows[0] + place, moment)
-        pair, numbers = next(unknown) if status == NO_ACCOUNT else ("", ""), (rows.sources[place], rows.targets[place])
+        numbers = rows.sources[place], rows.targets[place]
         record = TransferRecord(
             rows.ids[place],
-            *pair,
+            *(next(unknown) if status != OK and 0 in numbers else ("", "")),
             rows.amounts[place],
-            TransferStatus(status),
+            Reason(status).status,
             *moment,
-            available=next(available) if status in (NO_FUNDS, NO_REVERSAL) else None,
+            available=next(available) if status in WITH_AVAILABLE else None,
             optional={name: values[place] for name, values in rows.optional.items() if place in values},
-            missing=tuple(
-                id_ for id_, number in zip(pair, numbers, strict=True) if status == NO_ACCOUNT and not number
-            ),
+            reason=Reason(status),
         )
         yield FiledTransfer(*numbers, record)
 

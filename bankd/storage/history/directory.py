@@ -1,0 +1,159 @@
+"""Encode and decode the head, the directory and the footer of a history file, which say where its parts are.
+
+format.py describes the whole file. This module does no I/O.
+"""
+
+from array import array
+from collections.abc import Collection, Mapping, Sequence
+from struct import Struct
+from typing import Final
+
+import attrs
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.state.blocks import ROWS_MAX
+from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
+
+FORMATS: Final = (1, 2)  # another one needs a new cluster version: all nodes must be able to write the same files
+MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
+BLOCK_BYTES_MAX: Final = 1280 << 10  # with the longest values in all columns it has 1.2 MB
+DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
+PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
+_END_MAGIC: Final = b"HISTEND\n"
+_HEAD: Final = Struct("<8sIIQ")
+_FOOTER: Final = Struct("<II8s")
+HEAD_BYTES: Final = _HEAD.size
+FOOTER_BYTES: Final = _FOOTER.size
+
+
+@attrs.frozen(eq=False)
+class Parts:
+    """The offsets and checksums of the blocks, or of the pages of the table.
+
+    For a block, `keys` and `more_keys` have the log index and the time of its first row. For a page, they have the
+    account and the row of its first entry.
+    """
+
+    begins: Sequence[int]  # and at last where they end
+    crcs: Sequence[int]
+    keys: Sequence[int]
+    more_keys: Sequence[int]
+
+    def __len__(self) -> int:
+        return len(self.crcs)
+
+
+@attrs.define(eq=False)
+class PartsBuilder:
+    sizes: list[int] = attrs.field(factory=list)
+    crcs: list[int] = attrs.field(factory=list)
+    keys: list[int] = attrs.field(factory=list)
+    more_keys: list[int] = attrs.field(factory=list)
+
+    def add(self, data: bytes, key: int, more_key: int) -> None:
+        self.sizes.append(len(data))
+        self.crcs.append(crc32c(data))
+        self.keys.append(key)
+        self.more_keys.append(more_key)
+
+    def encode(self) -> bytes:
+        return b"".join(map(encode_numbers, (self.sizes, self.crcs, self.keys, self.more_keys)))
+
+
+@attrs.frozen(eq=False)
+class ValueDates:
+    """The earliest and the latest value date of each block, as in 20261130. Both are 0 if no row of it has one."""
+
+    earliest: Numbers
+    latest: Numbers
+
+    def may_have(self, block: int, date_min: str, date_max: str) -> bool:
+        """Whether a row of this block may have a value date within these bounds. An empty bound is none."""
+        earliest, latest = self.earliest[block], self.latest[block]
+        return latest > 0 and _date(latest) >= date_min and (not date_max or _date(earliest) <= date_max)
+
+
+def _date(number: int) -> str:
+    return f"{number // 10_000:04}-{number // 100 % 100:02}-{number % 100:02}"
+
+
+@attrs.define(eq=False)
+class ValueDatesBuilder:
+    _earliest: list[int] = attrs.field(factory=list)
+    _latest: list[int] = attrs.field(factory=list)
+
+    def add(self, dates: Collection[str]) -> None:
+        """Add the value dates of the next block."""
+        self._earliest.append(int(min(dates, default="0").replace("-", "")))
+        self._latest.append(int(max(dates, default="0").replace("-", "")))
+
+    def encode(self) -> bytes:
+        return encode_numbers(self._earliest) + encode_numbers(self._latest)
+
+
+@attrs.frozen(eq=False)
+class Directory:
+    kind: RowKind
+    format: int
+    first_row: int
+    rows: int
+    blocks: Parts
+    pages: Parts
+    value_dates: ValueDates
+
+
+def encode_head(kind: RowKind, format_: int, first_row: int, rows: int) -> bytes:
+    return _HEAD.pack(MAGICS[kind], format_, rows, first_row)
+
+
+def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder, value_dates: ValueDatesBuilder) -> bytes:
+    """Return the directory and the footer."""
+    _, format_, _, _ = _HEAD.unpack(head)
+    directory = blocks.encode() + pages.encode() + (value_dates.encode() if format_ > 1 else b"")
+    return directory + _FOOTER.pack(len(directory), crc32c(directory, crc32c(head)), _END_MAGIC)
+
+
+def directory_bytes(footer: bytes) -> int | None:
+    """Return the size of the directory before this footer, or None if it is not the footer of a history file."""
+    if len(footer) != FOOTER_BYTES:
+        return None
+    size, _, magic = _FOOTER.unpack(footer)
+    return int(size) if magic == _END_MAGIC and size <= DIRECTORY_BYTES_MAX else None
+
+
+def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: int) -> Directory:
+    """Return what a file of `size_bytes` holds, and where.
+
+    Raises ValueError: it is damaged, or of a format that this program does not know.
+    """
+    _, crc, _ = _FOOTER.unpack(footer)
+    if len(head) != HEAD_BYTES or crc32c(directory, crc32c(head)) != crc:
+        raise ValueError("a directory with a right checksum")
+    magic, format_, rows, first_row = _HEAD.unpack(head)
+    kind = next((kind for kind in RowKind if MAGICS[kind] == magic), None)
+    if kind is None or format_ not in FORMATS:
+        raise ValueError(f"a history file of a format up to {max(FORMATS)}, not {format_}")
+    reader = ColumnReader(directory, PARTS_MAX)
+    blocks = _parts(reader, HEAD_BYTES)
+    pages = _parts(reader, blocks.begins[-1])
+    zeros = Numbers(len(blocks), 0, None)
+    dates = ValueDates(reader.numbers(), reader.numbers()) if format_ > 1 else ValueDates(zeros, zeros)
+    reader.end()
+    if not len(blocks) == len(dates.earliest) == len(dates.latest):
+        raise ValueError("a directory with the value dates of each block")
+    if pages.begins[-1] + len(directory) + FOOTER_BYTES != size_bytes or len(blocks) != -(-rows // ROWS_MAX):
+        raise ValueError("a directory that fits its file")
+    return Directory(kind, format_, first_row, rows, blocks, pages, dates)
+
+
+def _parts(reader: ColumnReader, begin: int) -> Parts:
+    sizes, crcs, keys, more_keys = (reader.numbers().values() for _ in range(4))
+    if not len(sizes) == len(crcs) == len(keys) == len(more_keys):
+        raise ValueError("a directory whose columns are equally long")
+    if sizes and max(sizes) > BLOCK_BYTES_MAX:
+        raise ValueError(f"parts of at most {BLOCK_BYTES_MAX} bytes")
+    begins = array("Q", [begin])
+    for size in sizes:
+        begins.append(begins[-1] + size)
+    return Parts(begins, crcs, keys, more_keys)
