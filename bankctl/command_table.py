@@ -96,6 +96,9 @@ FILE_FORMAT: Final = Flag(
 )
 ENCODING: Final = Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding)
 IGNORE: Final = Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default="")
+DECIMAL_MARK: Final = Flag(
+    "--decimal-mark", "what stands before the decimals of amounts, . or , (decides 1.250)", "MARK", one_of((".", ","))
+)
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference and reverses) and have decimal amounts. JSON lines have amounts in minor units:

@@ -1,0 +1,168 @@
+"""Read the amounts of a CSV file, with the sign or code of a currency beside them. This module does no I/O.
+
+It takes two steps. `Amounts.read` finds the number that a cell means, from the file alone. `Written.minor_units` then
+checks it against the currency of its account. So a currency can get an amount refused, but never changes the number.
+
+1.250 and 1,250 have two meanings. They are read if the user states the decimal mark. They are also read if two signs
+agree: the other amounts of the file show which mark is the decimal one, and the result is how that currency is usually
+written. That is 1.250 for a currency with three decimals or more, and 1,250 for one without decimals.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from typing import Final
+
+import attrs
+
+from bankctl.batch.layout import tidy
+from bankctl.money import SHOWN_CHARS_MAX, parse_money
+from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
+
+# The codes that each sign can stand for.
+SIGNS: Final[Mapping[str, str]] = {
+    "$": "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP UYU DOP BBD BMD BND BSD BZD FJD GYD JMD KYD NAD TTD XCD",
+    "US$": "USD", "C$": "CAD NIO", "CA$": "CAD", "A$": "AUD", "AU$": "AUD", "NZ$": "NZD", "S$": "SGD", "HK$": "HKD",
+    "NT$": "TWD", "MX$": "MXN", "R$": "BRL", "€": "EUR", "£": "GBP EGP FKP GIP SHP", "¥": "JPY CNY", "JP¥": "JPY",
+    "CN¥": "CNY", "円": "JPY", "元": "CNY TWD", "₩": "KRW", "원": "KRW", "₹": "INR", "Rs": "INR PKR LKR NPR",
+    "₽": "RUB", "₴": "UAH", "₺": "TRY", "₪": "ILS", "₫": "VND", "₱": "PHP", "₦": "NGN", "฿": "THB", "₸": "KZT",
+    "₿": "BTC", "kr": "SEK NOK DKK ISK", "zł": "PLN", "Kč": "CZK", "Ft": "HUF", "lei": "RON MDL", "Fr": "CHF",
+    "R": "ZAR", "Rp": "IDR", "RM": "MYR", "KD": "KWD", "BD": "BHD",
+}  # fmt: skip
+GROUP_DIGITS: Final = 3  # between two marks that set thousands apart
+AMOUNT_CHARS_MAX: Final = 100  # of a cell in which a sign is looked for
+
+_SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))
+_CODE: Final = "[A-Za-z][A-Za-z0-9]{1,11}"
+# A code touches the number only if it has three letters: 12E5 is not an amount in the currency E5.
+_WITH_SIGNS: Final = re.compile(
+    rf"(?P<minus>[-−]?)(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
+    rf"(?: *(?P<after>{_SIGN}|[A-Za-z]{{3}}|(?<= ){_CODE}))?"
+)
+_TWO_MEANINGS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
+_DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
+_FULL_WIDTH: Final = {0xFFE5: "¥", 0xFFE6: "₩", 0xFF04: "$"}  # as Japanese and Korean programs write these signs
+_OTHER_MARK: Final = {".": ",", ",": "."}
+
+
+@attrs.frozen
+class Written:
+    """An amount as a cell has it. Its value is `units` * 10 ** -`decimals`."""
+
+    text: str
+    number: str  # the same without signs, in a form with one meaning
+    units: int
+    decimals: int
+    signs: tuple[str, ...] = ()  # or codes
+    exponents: range = range(EXPONENT_MAX + 1)  # of the currencies in which the number is certain
+
+    def minor_units(self, currency: Currency) -> int:
+        """Raises ValueError: it is not an amount in this currency."""
+        for sign in self.signs:
+            if not is_sign_of(sign, currency.code):
+                raise ValueError(f"{self.text} is not in the account's currency, {name_of(currency)}")
+        if currency.exponent not in self.exponents:
+            raise ValueError(ambiguous(split_signs(self.text)[0].lstrip("-−")))
+        units = parse_money(without_zeros(self.number, currency.exponent), currency.exponent, decimal_mark="")
+        return -units if self.units < 0 else units
+
+
+class Amounts:
+    """Reads the amounts of one file. `cells` returns all of them, and is called only if one has two meanings.
+
+    `stated` is the decimal mark that the user named, or "". `is_exact` says that bankctl wrote the file.
+    """
+
+    def __init__(self, cells: Callable[[], Iterable[str]], *, stated: str = "", is_exact: bool = False) -> None:
+        self.stated = stated
+        self._cells = cells
+        self._is_exact = is_exact
+
+    def read(self, cell: str, *, signed: bool = False) -> Written:
+        """Raises ValueError: the cell is not an amount in any currency. With `signed` it may be negative."""
+        text = tidy(cell)
+        number, signs = split_signs(text)
+        is_negative = signed and number.startswith(("-", "−"))
+        number, exponents = self._with_one_meaning(number[1:] if is_negative else number)
+        decimals = min(decimals_of(without_zeros(number, 0)), EXPONENT_MAX)
+        units = parse_money(without_zeros(number, decimals), decimals, decimal_mark="")
+        if self.stated and mark_of(number) == _OTHER_MARK[self.stated]:
+            raise ValueError(f"{text} does not have {self.stated!r} before its decimals, as --decimal-mark says")
+        return Written(text, number, -units if is_negative else units, decimals, signs, exponents)
+
+    def _with_one_meaning(self, number: str) -> tuple[str, range]:
+        """Return a spelling of the number that cannot be misread, and the exponents for which that is certain."""
+        every = range(EXPONENT_MAX + 1)
+        twofold = _TWO_MEANINGS.fullmatch(number)
+        if twofold is None:
+            return number, every
+        mark = self.stated or self._shown_mark
+        if not mark:
+            raise ValueError(ambiguous(number))
+        if twofold[1] == mark:
+            return f"0{number}", every if self.stated else every[GROUP_DIGITS:]
+        return number.replace(twofold[1], ""), every if self.stated else every[:1]
+
+    @cached_property
+    def _shown_mark(self) -> str:
+        """The decimal mark of the file, or "" if its amounts show none, or both."""
+        marks = {mark_of(split_signs(tidy(cell))[0].lstrip("-−")) for cell in self._cells()} - {""}
+        marks |= {"."} if self._is_exact else set()
+        return marks.pop() if len(marks) == 1 else ""
+
+
+def split_signs(text: str) -> tuple[str, tuple[str, ...]]:
+    """Return the number in a text, and the signs or codes of a currency before and after it."""
+    match = _WITH_SIGNS.fullmatch(text.translate(_FULL_WIDTH)) if len(text) <= AMOUNT_CHARS_MAX else None
+    if match is None:
+        return text, ()
+    return match["minus"] + match["number"], tuple(filter(None, match.group("before", "after")))
+
+
+def is_sign_of(sign: str, code: str) -> bool:
+    return sign.upper() == code or code in SIGNS.get(sign.removesuffix("."), "").split()
+
+
+def is_known_sign(sign: str) -> bool:
+    """Whether this is the sign or the code of a well-known currency, and not just any short word."""
+    return sign.removesuffix(".") in SIGNS or any(sign in codes.split() for codes in SIGNS.values())
+
+
+def name_of(currency: Currency) -> str:
+    return currency.code or "the default one, which has no code yet"
+
+
+def mark_of(number: str) -> str:
+    """Return the decimal mark that a number shows, or "". 1,250,000 shows the point, and 1,250 shows none."""
+    last = _DECIMALS.search(number[-SHOWN_CHARS_MAX:])
+    if last is None or _TWO_MEANINGS.fullmatch(number):
+        return ""
+    return last[1] if number.count(last[1]) == 1 else _OTHER_MARK[last[1]]
+
+
+def decimals_of(number: str) -> int:
+    """Return how many decimals a number has. Anything but digits with their marks counts as in the default currency."""
+    if mark := mark_of(number):
+        return len(number.partition(mark)[2])
+    return 0 if number.isdecimal() else DEFAULT_CURRENCY.exponent
+
+
+def without_zeros(number: str, decimals: int) -> str:
+    """Remove the zeros after so many decimals. A column of several currencies shows 1630 yen as 1630.00."""
+    mark = mark_of(number)
+    whole, _, fraction = number.partition(mark or "\0")
+    if not fraction.isdecimal() or len(fraction) <= decimals or fraction[decimals:].strip("0"):
+        return number
+    kept = fraction[:decimals]
+    shorter = f"{whole}{mark}{kept}" if kept else whole
+    if not _TWO_MEANINGS.fullmatch(shorter):
+        return shorter
+    return f"0{shorter}" if kept else re.sub("[.,]", "", whole)
+
+
+def ambiguous(number: str) -> str:
+    mark = number[-GROUP_DIGITS - 1]
+    return (
+        f"{number} is ambiguous: add --decimal-mark {mark} if it has three decimals, "
+        f"or --decimal-mark {_OTHER_MARK[mark]} if it is {number.replace(mark, '')}"
+    )

@@ -1,0 +1,106 @@
+"""Read the dates and the labels in the cells of a file. This module does no I/O.
+
+Each function takes the text of a CSV cell or a JSON value, and raises ValueError with a sentence that names the cause.
+"""
+
+import csv
+import json
+import re
+from datetime import date
+from typing import Final
+
+from bankctl.batch.layout import tidy
+
+MONTHS: Final = "january february march april may june july august september october november december".split()  # noqa: SIM905
+MONTH_CHARS_MIN: Final = 3
+YEAR_DIGITS: Final = 4
+DATE_CHARS_MAX: Final = 60
+LABELS_CHARS_MAX: Final = 4096  # of a cell; far more than the ledger takes
+AS_ISO: Final = "write it as 2026-11-30"
+
+_MIDNIGHT: Final = re.compile(r"[T ,]+(?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? ?AM)\Z", re.IGNORECASE)
+_WEEKDAY: Final = re.compile(r"\A(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,? ")
+_PARTS: Final = re.compile(r"([0-9]+|[a-z]+)[-/., ]+([0-9]+|[a-z]+)[-/., ]+([0-9]+)\.?")
+_COMPACT: Final = re.compile(r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})")
+_NEXT_PAIR: Final = re.compile(r"[;|\n][^;|=]+=")
+
+
+def read_date(cell: object) -> str:
+    """Return a day as 2026-11-30, or "" for an empty cell. A day that could also be another one is refused."""
+    if not isinstance(cell, str):
+        raise ValueError(f'must be text, as in "2026-11-30", not {json.dumps(cell)[:DATE_CHARS_MAX]}')
+    shown = tidy(cell).removeprefix("'")[:DATE_CHARS_MAX]
+    if not shown:
+        return ""
+    text = _WEEKDAY.sub("", _MIDNIGHT.sub("", shown).lower())
+    match = _PARTS.fullmatch(re.sub(r"(?<=[0-9])(?:st|nd|rd|th)\b", "", text)) or _COMPACT.fullmatch(text)
+    if match is None:
+        raise ValueError(why_no_date(shown))
+    if not any(len(part) == YEAR_DIGITS and part.isdecimal() for part in (match[1], match[3])):
+        raise ValueError(f"{shown} has no year of four digits, so the order of its parts is not known ({AS_ISO})")
+    days = sorted(possible_days(*match.groups()))
+    if not days:
+        raise ValueError(f"{shown} is not a day of the calendar ({AS_ISO})")
+    if len(days) > 1:
+        raise ValueError(f"{shown} is ambiguous: write {days[0]} or {days[1]}")
+    return days[0]
+
+
+def possible_days(first: str, second: str, third: str) -> set[str]:
+    """Return the days that three parts can mean. If the year comes first, the month follows it in every country."""
+    is_year_first = len(first) == YEAR_DIGITS and first.isdecimal()
+    orders = [(first, second, third)] if is_year_first else [(third, first, second), (third, second, first)]
+    days = set()
+    for year, month, day in orders:
+        named = [number for number, name in enumerate(MONTHS, 1) if name.startswith(month)]
+        try:
+            number = named[0] if named and len(month) >= MONTH_CHARS_MIN else int(month)
+            days.add(date(int(year), number, int(day)).isoformat())
+        except (ValueError, OverflowError):
+            continue
+    return days
+
+
+def why_no_date(shown: str) -> str:
+    if ":" in shown:
+        return f"{shown} has a time or a time zone, and a value date is a whole day ({AS_ISO})"
+    if re.fullmatch(r"[0-9]{5}(?:[.,][0-9]+)?", shown):
+        return f"{shown} is a spreadsheet's number of a day (format the column as a date, as in 2026-11-30)"
+    return f"{shown!r} is not a date ({AS_ISO})"
+
+
+def read_labels(cell: object, *, is_exact: bool = False) -> dict[str, str]:
+    """Return the labels of a JSON object, or of a text such as tier=gold,region=eu. Their limits are not checked.
+
+    A pair that has a comma stands in quotes. With `is_exact`, bankctl wrote the cell, and spaces are kept.
+    """
+    if isinstance(cell, dict):
+        pairs = list(cell.items())
+    elif isinstance(cell, str):
+        pairs = split_pairs(cell, is_exact=is_exact)
+    else:
+        raise ValueError('must be an object, as in {"tier": "gold"}')
+    labels: dict[str, str] = {}
+    for key, value in pairs:
+        if not isinstance(value, str):
+            raise ValueError(f"the value of {key!r} must be text, not {json.dumps(value)}")
+        name = key if is_exact else tidy(key)
+        if name in labels:
+            raise ValueError(f"{name!r} appears twice")
+        labels[name] = value if is_exact else tidy(value)
+    return labels
+
+
+def split_pairs(text: str, *, is_exact: bool) -> list[tuple[str, str]]:
+    if len(text) > LABELS_CHARS_MAX:
+        raise ValueError(f"has more than {LABELS_CHARS_MAX} characters")
+    if not is_exact and _NEXT_PAIR.search(text) and '"' not in text:
+        raise ValueError(f"{text!r} may be one label or several (put commas between labels, or quotes around one)")
+    try:
+        parts = next(csv.reader([text], skipinitialspace=not is_exact, strict=True), [])
+    except csv.Error:
+        parts = [text.replace("=", " ")]
+    pairs = [part.partition("=") for part in parts if part.strip()]
+    if not all(equals for _, equals, _ in pairs):
+        raise ValueError(f"{text!r} is not a list of labels (write tier=gold,region=eu)")
+    return [(key, value) for key, _, value in pairs]
