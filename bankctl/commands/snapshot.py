@@ -352,7 +352,7 @@ def lines_of(file: str, found: "Found") -> list[str]:
     if (content := found.content) is not None:
         lines += [
             f"content  {content.content_id.hex()}, {byte_size(content.content_bytes)} before compression",
-            f"ledger   {holdings(found)}; balances add up to 0, none below 0",
+            f"ledger   {holdings(found)}; {content.totals}",
         ]
     if found.damage:
         lines.append(f"DAMAGE   {found.damage}")
@@ -361,4 +361,7 @@ def lines_of(file: str, found: "Found") -> list[str]:
 
 
 def holdings(found: "Found") -> str:
-    return f"{found.content.accounts} accounts, {found.content.transfers} transfers" if found.content else "not known"
+    if (content := found.content) is None:
+        return "not known"
+    others = f", {content.other_rows.total()} other rows" if content.other_rows else ""
+    return f"{content.accounts} accounts, {content.transfers} transfers{others}"

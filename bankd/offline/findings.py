@@ -5,6 +5,7 @@ from typing import Final
 
 import attrs
 
+from bankd.snapshot.account_totals import CurrencyTotal
 from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex
 
@@ -78,6 +79,22 @@ def identity_json(identity: Identity) -> Json:
 
 def counted(number: int, one: str, many: str | None = None) -> str:
     return f"{number:,} {one if number == 1 else many or one + 's'}"
+
+
+def holdings(accounts: int, transfers: int, other_rows: int) -> str:
+    """Say in a few words what a ledger has."""
+    others = f", {counted(other_rows, 'other row')}" if other_rows else ""
+    return f"{counted(accounts, 'account')}, {counted(transfers, 'transfer')}{others}"
+
+
+def currency_json(total: CurrencyTotal) -> Json:
+    return {**attrs.asdict(total.currency), **numbers_json(total, "accounts", "imbalance", "positive")}
+
+
+def currency_text(total: CurrencyTotal) -> str:
+    default = " (default)" if total.currency.is_default and total.currency.code else ""
+    held = f"the balances above 0 add up to {total.money(total.positive)}"
+    return f"{total.name}{default}: {counted(total.accounts, 'account')}; {held}"
 
 
 def _shown(value: object) -> str:

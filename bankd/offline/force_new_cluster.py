@@ -8,8 +8,8 @@ directory sound, and the other nodes that answer must be too few for a majority.
     2. Write the result as the first snapshot of a cluster with a new id, whose only voter is this node.
     3. Put that in the place of the old directory, and keep the old one (storage/install_data_dir.py).
 
-The new cluster keeps accounts, balances, recorded outcomes, index, term, time, digest and the cluster version. So a
-transfer that is sent again gets its recorded answer.
+The new cluster keeps currencies, accounts, balances, recorded outcomes, index, term, time, digest and the cluster
+version. So a transfer that is sent again gets its recorded answer.
 
 Limits: the ledger must fit into memory, and a snapshot and a new log onto the disk next to the old ones.
 """
@@ -31,7 +31,8 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
 from bankd.errors import DataDirForeign, Exit, FileUnusable, NodeError
-from bankd.offline.findings import counted
+from bankd.offline.findings import holdings
+from bankd.offline.replay import LedgerSummary
 from bankd.offline.restore import base_index_after, create_with_state
 from bankd.offline.start_forecast import Outcome
 from bankd.offline.verify import examine, require_data_dir
@@ -68,6 +69,7 @@ class Survivor:
     configuration: Configuration
     addresses: Mapping[NodeId, str]
     ledger: Ledger
+    summary: LedgerSummary
     history: HistoryFiles  # that the ledger needs
     last_term: Term  # of the entry at `last_index`
     agreed_index: LogIndex
@@ -136,6 +138,7 @@ def check_survivor(config: Config) -> Survivor:
         configuration=configuration,
         addresses=addresses,
         ledger=replay.ledger,
+        summary=report.ledger,
         history=replay.history,
         last_term=snapshot.term if snapshot is not None and is_snapshot_last else log.last_term,
         agreed_index=LogIndex(1) if snapshot is None else snapshot.index,
@@ -217,10 +220,10 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
 def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
     identity, configuration, ledger = survivor.identity, survivor.configuration, survivor.ledger
     voters = sorted(configuration.voters | configuration.voters_outgoing)
-    open_entries = survivor.last_index - survivor.agreed_index
+    open_entries, summary = survivor.last_index - survivor.agreed_index, survivor.summary
     yield f"{path}: node {identity.node_id} of cluster {identity.cluster} ({identity.cluster_id:016x})"
     yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"  # noqa: E501
-    yield f"ledger         {counted(ledger.account_count, 'account')}, {counted(ledger.transfer_count, 'transfer')}"
+    yield f"ledger         {holdings(summary.accounts, summary.transfers, summary.other_rows)}"
     yield f"voters         {' '.join(voters)}, of which too few answer for a majority"
     yield f"may be lost    all writes acknowledged after entry {survivor.last_index}, if there were any: this node cannot know"  # noqa: E501
     if open_entries:

@@ -10,7 +10,7 @@ file, under any name. `bankd verify` shows a single snapshot in the same way.
 
 import json
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -19,10 +19,19 @@ import attrs
 from bankd.client.results import rfc3339
 from bankd.errors import Exit, FileUnusable, NodeError
 from bankd.offline.files import Unreadable, first_bytes, is_directory, list_names, read_file
-from bankd.offline.findings import Json, field_lines, identity_json, number_json, numbers_json
+from bankd.offline.findings import (
+    Json,
+    currency_json,
+    currency_text,
+    field_lines,
+    identity_json,
+    number_json,
+    numbers_json,
+)
 from bankd.offline.history_check import with_ids_checked
 from bankd.offline.rows import Row, damage_row, held_configuration, segment_rows
 from bankd.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
+from bankd.snapshot.account_totals import CurrencyTotal
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
 from bankd.storage.files.identity import META_BYTES_MAX, MetaFound, inspect_meta
@@ -192,9 +201,8 @@ def run_snapshots(path: Path, *, as_table: bool, show: Callable[[str], object]) 
     damaged = False
     for position, found in enumerate(_snapshots(path)):
         damaged = damaged or found.damage is not None
-        fields = _snapshot_fields(found)
         gap = "\n" if position else ""
-        show(gap + "\n".join(field_lines(fields)) if as_table else json.dumps(fields))
+        show(gap + "\n".join(_snapshot_lines(found)) if as_table else json.dumps(_snapshot_json(found)))
     return Exit.UNHEALTHY if damaged else Exit.OK
 
 
@@ -219,8 +227,24 @@ def _require_snapshot(path: Path) -> None:
         raise FileUnusable(f"{path} is not a snapshot: it does not begin with {SNAPSHOT_MAGIC.decode().strip()}")
 
 
+def _snapshot_lines(found: SnapshotCheck) -> Iterator[str]:
+    yield from field_lines(_snapshot_fields(found))
+    for total in _currencies(found):
+        yield from field_lines({"currency": currency_text(total)})
+
+
+def _snapshot_json(found: SnapshotCheck) -> Json:
+    """The promise of `-o json`."""
+    currencies = [currency_json(total) for total in _currencies(found)]
+    return _snapshot_fields(found) | ({"currencies": currencies} if currencies else {})
+
+
+def _currencies(found: SnapshotCheck) -> Sequence[CurrencyTotal]:
+    return found.content.totals.currencies if found.content and found.content.totals.has_currencies else ()
+
+
 def _snapshot_fields(found: SnapshotCheck) -> Json:
-    """The promise of `-o json`; a table has the same."""
+    """Return what JSON and the table both have. What a bank does not use is left out."""
     fields: Json = {"file": found.file, "bytes": str(found.size), "sound": found.damage is None}
     if found.damage is not None:
         fields["damage"] = found.damage.message
@@ -242,4 +266,9 @@ def _snapshot_fields(found: SnapshotCheck) -> Json:
             **numbers_json(content, "accounts", "transfers", "openings", "chunks", "content_bytes"),
             "content_id": content.content_id.hex(),
         }
+        for key, counts in (("other_rows", content.other_rows), ("account_states", content.totals.states)):
+            if counts:
+                fields[key] = {str(name): str(count) for name, count in sorted(counts.items())}
+        if content.totals.negative_accounts:
+            fields["below_zero"] = str(content.totals.negative_accounts)
     return fields

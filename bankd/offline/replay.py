@@ -11,26 +11,24 @@ entries are replayed, so the digest at the end is the cluster's only if all of t
 
 from collections import deque
 from collections.abc import Sequence
-from typing import Final
 
 import attrs
 
 from bankd.commandline.terminal import Progress
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import AccountsPage, ListAccounts
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.raft.messages import Entry, EntryType
-from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.offline.findings import Finding
 from bankd.offline.log_check import LogCheck
 from bankd.offline.snapshot_check import SnapshotCheck, difference
+from bankd.snapshot.account_totals import AccountTotals, add_up_accounts
 from bankd.snapshot.history_reads import HistoryFiles, NoHistory, apply_entry
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.types import LogIndex
 from bankd.wire.entries import decode_batch, decode_configuration
-
-_PAGE_ACCOUNTS: Final = 1000
 
 
 @attrs.frozen
@@ -40,20 +38,9 @@ class LedgerSummary:
     index: LogIndex
     accounts: int
     transfers: int
-    imbalance: int
-    negative_accounts: int
+    other_rows: int  # of the history, such as those that open an account
+    totals: AccountTotals
     digest: bytes
-
-
-def _negative_accounts(ledger: Ledger) -> int:
-    """Count the customers with a negative balance."""
-    negative, after, more = 0, "", True
-    while more:
-        page = ledger.read(ListAccounts(after, _PAGE_ACCOUNTS, system=False))
-        assert isinstance(page, AccountsPage), f"accounts were asked for, not {page}"
-        negative += sum(account.balance < 0 for account in page.records)
-        after, more = (page.records[-1].account if page.records else ""), page.more
-    return negative
 
 
 @attrs.define(eq=False)
@@ -69,6 +56,8 @@ class Replay:
     version: int = CLUSTER_VERSION_FIRST  # the cluster version, which never decreases
     commands_bytes: int = 0  # in all entries so far
     _begun_at: LogIndex = LogIndex(0)
+    _loaded_rows: int = 0  # in the history of the snapshot that was loaded last
+    _loaded_other_rows: int = 0  # those of them that are not transfers; not known if it lacks a history file
     _lacks_history: bool = False  # a history file of the ledger is known to be damaged
 
     def load_snapshot(self, snapshot: SnapshotCheck) -> None:
@@ -79,7 +68,8 @@ class Replay:
             self._damage_in(snapshot, damage)
             return
         assert snapshot.header is not None
-        self._lacks_history = snapshot.lacks_history
+        self._lacks_history, self._loaded_rows = snapshot.lacks_history, self.ledger.transfer_count
+        self._loaded_other_rows = 0 if snapshot.content is None else snapshot.content.other_rows.total()
         self._begun_at, self.configuration = snapshot.index, snapshot.header.configuration
         self.version = max(self.version, decode_configuration(snapshot.header.configuration)[0].version)
         self.commands_bytes = snapshot.header.commands_bytes
@@ -111,20 +101,21 @@ class Replay:
                 self._compare(due.popleft())
 
     def summary(self) -> LedgerSummary:
-        """Sum up the ledger; wrong balances are damage, too (M1, M2)."""
-        ledger = self.ledger
-        found = LedgerSummary(
-            index=ledger.applied_index,
-            accounts=ledger.account_count,
-            transfers=ledger.transfer_count,
-            imbalance=ledger.imbalance(),
-            negative_accounts=_negative_accounts(ledger),
-            digest=ledger.digest,
-        )
-        if found.imbalance or found.negative_accounts:
-            message = f"expected balances that add up to 0, none below 0, not to {found.imbalance}, {found.negative_accounts} below 0"  # noqa: E501
-            self.damages.append(Finding("ledger", None, message))
-        return found
+        """Sum up the ledger. Wrong balances are damage, too (M1, M2)."""
+        ledger, state = self.ledger, self.ledger.freeze()
+        totals, other_rows = add_up_accounts(state), self._loaded_other_rows
+        for begin in range(self._loaded_rows, ledger.transfer_count, ROWS_MAX):
+            rows = state.transfer_rows(begin, min(begin + ROWS_MAX, ledger.transfer_count))
+            other_rows += len(rows.optional.get("kind", ()))
+        if self.version < TRANSACTIONS_SINCE and (totals.imbalance or totals.negative_accounts):
+            self._wrong_balances(f"0, none below 0, not to {totals.sums}, {totals.negative_accounts} below 0")
+        elif totals.imbalance:  # a floor or a forced transfer may take an account below 0
+            self._wrong_balances(f"0, not to {totals.sums}")
+        transfers = ledger.transfer_count - other_rows
+        return LedgerSummary(ledger.applied_index, ledger.account_count, transfers, other_rows, totals, ledger.digest)
+
+    def _wrong_balances(self, sums: str) -> None:
+        self.damages.append(Finding("ledger", None, f"expected balances that add up to {sums}"))
 
     def _apply(self, entry: Entry) -> None:
         match entry.type:

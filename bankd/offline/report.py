@@ -20,6 +20,9 @@ from bankd.offline.findings import (
     Finding,
     Json,
     counted,
+    currency_json,
+    currency_text,
+    holdings,
     identity_json,
     number_json,
     numbers_json,
@@ -88,7 +91,7 @@ def as_text(report: Report, width: int | None) -> str:
 
 def as_json(report: Report) -> Json:
     """The promise of `-o json`."""
-    identity, log, ledger = report.identity, report.log, report.ledger
+    identity, log, ledger, totals = report.identity, report.log, report.ledger, report.ledger.totals
     return {
         "data_dir": report.data_dir,
         "sound": report.is_sound,
@@ -101,8 +104,11 @@ def as_json(report: Report) -> Json:
             "voted_for": log.hard_state.voted_for,
         },
         "ledger": {
-            **numbers_json(ledger, "index", "accounts", "transfers", "imbalance", "negative_accounts"),
+            **numbers_json(ledger, "index", "accounts", "transfers"),
+            **numbers_json(totals, "imbalance", "negative_accounts"),
             "digest": ledger.digest.hex(),
+            **(numbers_json(ledger, "other_rows") if ledger.other_rows else {}),
+            **({"currencies": [*map(currency_json, totals.currencies)]} if totals.has_currencies else {}),
         },
         "start": {
             "outcome": report.start.outcome.value,
@@ -130,10 +136,9 @@ def _facts(report: Report) -> Iterator[tuple[str, str]]:
     after = f" after index {log.base_index}" if log.base_index else ""
     yield "log", f"{counted(log.entries, 'entry', 'entries')}{after}, {log.replaced} of them replaced; {_end(log)}"
     yield "vote", f"in term {log.hard_state.term} for {log.hard_state.voted_for or 'no node'}"
-    yield (
-        "ledger",
-        f"{counted(ledger.accounts, 'account')}, {counted(ledger.transfers, 'transfer')}; {_balances(ledger)}",
-    )
+    yield "ledger", f"{holdings(ledger.accounts, ledger.transfers, ledger.other_rows)}; {ledger.totals}"
+    for total in ledger.totals.currencies if ledger.totals.has_currencies else ():
+        yield "currency", currency_text(total)
     yield "digest", f"{ledger.digest.hex()} after index {ledger.index}{_doubt(report)}"
     yield "start", report.start.sentence
     for note in report.notes:
@@ -159,20 +164,14 @@ def _snapshot(line: SnapshotLine) -> str:
         if line.equal_from is None
         else f"; replaying the log gives the same state, from {line.equal_from or 'the first entry'}"
     )
-    return (
-        f"{found.index} of term {found.term}: {counted(found.content.accounts, 'account')}, "
-        f"{counted(found.content.transfers, 'transfer')}{agrees}"
-    )
+    held = holdings(found.content.accounts, found.content.transfers, found.content.other_rows.total())
+    return f"{found.index} of term {found.term}: {held}{agrees}"
 
 
 def _doubt(report: Report) -> str:
     """A snapshot holds only committed entries, a log may hold others."""
     is_committed = report.start.snapshot is not None and report.start.snapshot.index == report.ledger.index
     return "" if is_committed else ", if all its entries are committed: a log does not show that"
-
-
-def _balances(ledger: LedgerSummary) -> str:
-    return f"balances add up to {ledger.imbalance}, {ledger.negative_accounts or 'none'} below 0"
 
 
 def _verdict(report: Report) -> str:

@@ -4,9 +4,9 @@ Run on every node with that node's configuration, it gives all of them the same 
 its name, its first members and the backup (snapshot/start.py), and so do the snapshot's bytes.
 So the nodes need not agree on it by a vote.
 
-Unchanged: accounts, balances, every recorded outcome, term, time, digest and the cluster version. So a transfer that is
-sent again gets its recorded answer. New: the cluster's id, so nodes of the old cluster and of this one refuse each
-other; and the members, which are those of `bootstrap`.
+Unchanged: currencies, accounts, balances, every recorded outcome, term, time, digest and the cluster version. So a
+transfer that is sent again gets its recorded answer. New: the cluster's id, so nodes of the old cluster and of this
+one refuse each other; and the members, which are those of `bootstrap`.
 
 The log begins after the snapshot, with the term of its last entry and no vote: no node of this cluster has voted yet.
 It also begins after all that the old cluster may have committed since the backup (`base_index_after`).
@@ -92,8 +92,8 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
     # Read all of it first: a damaged backup leaves no trace.
     state = read_state(backup)
     with closing(BackupHistory(backup)) as history:
-        history.check(state.ledger.freeze(), lambda size: None)
-    ledger = state.ledger
+        other_rows = history.check(state.ledger.freeze(), lambda size: None)
+    accounts, transfers = state.ledger.account_count, state.ledger.transfer_count - other_rows.total()
     identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
     bootstrap = config.cluster.bootstrap
     configuration = Configuration(voters=frozenset(bootstrap), version=state.configuration.version)
@@ -104,7 +104,7 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
         beside = backup.path.parent
         ids_from = beside, beside.parent / HISTORY  # the second one if the backup is a copy of a data directory
         create_with_state(disk, path, identity, header, backup.chunks(), options, history, ids_from)
-    return Restored(identity, header, backup.header.cluster_id, ledger.account_count, ledger.transfer_count)
+    return Restored(identity, header, backup.header.cluster_id, accounts, transfers)
 
 
 def _identity(config: Config, origin: bytes, directory_id: int) -> Identity:

@@ -4,14 +4,15 @@ Pure: bytes in, rows out. A row has fields for programs (`holds`) and a few word
 the bytes say, whichever node wrote them. Bytes that cannot be read have a row that says what was expected there.
 """
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import assert_never
 
 import attrs
 
 from bankd.client.results import rfc3339
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers, Unreadable
+from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import ProtocolError, UnknownEntryVersion
@@ -148,10 +149,24 @@ def _held_commands(body: bytes) -> tuple[str, Json]:
     }
     words = (("accounts", "account"), ("transfers", "transfer"))
     parts = [counted(counts[name], word) for name, word in words if counts[name]]
+    of_transactions, more = _held_transactions(batch.commands)
+    parts += of_transactions
     parts += [f"{counts['unreadable']} unreadable"] if counts["unreadable"] else []
     holds: Json = {"time": rfc3339(batch.time_ns), "cluster_version": batch.version, "commands": len(batch.commands)}
-    holds |= counts
-    return ", ".join(parts) or "no commands", holds
+    return ", ".join(parts) or "no commands", holds | counts | more
+
+
+def _held_transactions(commands: Sequence[Command]) -> tuple[list[str], Json]:
+    """Return words and fields for the transactions among these commands. Both are empty if there are none."""
+    transactions = [
+        one for command in commands if isinstance(command, SubmitTransactions) for one in command.transactions
+    ]
+    if not transactions:
+        return [], {}
+    legs = dict(sorted(Counter(leg.kind.value for one in transactions for leg in one.legs).items()))
+    of_kinds = ", ".join([f"{count:,} {kind}" for kind, count in legs.items()])
+    words = f"{counted(len(transactions), 'transaction')} (legs: {of_kinds or 'none'})"
+    return [words], {"transactions": len(transactions), "legs": legs}
 
 
 def held_configuration(body: bytes) -> tuple[str, Json]:

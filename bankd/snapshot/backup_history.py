@@ -4,7 +4,7 @@ They follow in the same file, lie next to it, or in the data directory's `hist/`
 on a read-only medium. This module is for `bankctl`, too, and loads no numpy.
 """
 
-from array import array
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -12,15 +12,15 @@ import attrs
 
 from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
-from bankd.core.ledger.state.blocks import AccountRows, TransferRows
+from bankd.core.ledger.state.blocks import ROWS_MAX, StateInvalid
 from bankd.errors import FileUnusable
+from bankd.snapshot.row_check import RowCheck
 from bankd.storage.files.damage import SnapshotDamaged, damaged, pread_or_damaged
 from bankd.storage.files.disk import DiskFile
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.history.format import file_name
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.snapshots.reader import FilePart, SnapshotReader
-from bankd.types import TransferStatus
 
 OpenFile = Callable[[Path], DiskFile]  # for reading; raises FileUnusable
 
@@ -102,54 +102,33 @@ class BackupHistory:
             ends[file.kind] = reader.end_row
         return Filed(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
 
-    def check(self, state: FrozenState, watch: Callable[[int], object]) -> None:
-        """Read all transfers, and check that opening balances and transfers give the balances (M4).
+    def check(self, state: FrozenState, watch: Callable[[int], object]) -> Counter[str]:
+        """Read and check all rows (`row_check`). Return how many are not transfers, by kind.
 
         `watch` gets the bytes that were read.
 
-        Raises SnapshotDamaged: they do not, or a file is not the one that the snapshot lists.
+        Raises SnapshotDamaged: the rows are wrong, or a file is not the one that the snapshot lists.
         """
-        balances, held = array("q", [0]), array("q", [0])
-        recent: list[TransferRows] = []
-        for block in state.blocks(state.filed):
-            if isinstance(block, AccountRows):
-                balances.extend(block.initial_balances)
-                held.extend(block.balances)
-            elif isinstance(block, TransferRows):
-                recent.append(block)
+        rows = RowCheck(state)
         try:
             for file in self._snapshot.header.files:
-                self._check_file(file, balances)
+                self._check_file(file, rows)
                 watch(file.size_bytes)
-            for rows in recent:
-                _move(balances, rows.sources, rows.targets, rows.amounts, rows.statuses)
-        except (IndexError, OverflowError):  # an account that does not exist, or a balance that no account can have
-            balances = array("q")
-        if balances[1:] != held[1:]:
-            expected = "balances that follow from the opening balances and all transfers"
-            raise SnapshotDamaged(f"{self._snapshot.path}: expected {expected}", expected)
+            for begin in range(state.first_row, state.head.transfers, ROWS_MAX):
+                end = min(begin + ROWS_MAX, state.head.transfers)
+                rows.add(state.entry_rows(begin, end), state.transfer_rows(begin, end))
+            rows.finish()
+        except StateInvalid as expected:
+            raise SnapshotDamaged(f"{self._snapshot.path}: expected {expected}", str(expected)) from None
+        return rows.other_rows
 
-    def _check_file(self, file: HistoryFile, balances: "array[int]") -> None:
+    def _check_file(self, file: HistoryFile, rows: RowCheck) -> None:
         reader = self.reader(file)
         if list(reader.content_id())[-1] != file.content_id:
             raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
-        for rows in reader.blocks() if file.kind is RowKind.TRANSFERS else ():
-            _move(balances, rows.sources.values(), rows.targets.values(), rows.amounts.values(), rows.statuses)
+        for block in reader.blocks() if file.kind is RowKind.TRANSFERS else ():
+            rows.add_filed(block)
 
     def close(self) -> None:
         for file in self._opened:
             file.close()
-
-
-def _move(
-    balances: "array[int]",
-    sources: Sequence[int],
-    targets: Sequence[int],
-    amounts: Sequence[int],
-    statuses: Sequence[int],
-) -> None:
-    ok = int(TransferStatus.COMMITTED_OK)
-    for source, target, amount, status in zip(sources, targets, amounts, statuses, strict=True):
-        if status == ok:
-            balances[source] -= amount
-            balances[target] += amount

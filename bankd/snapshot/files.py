@@ -11,6 +11,7 @@ Files are opened for reading only, so a backup may be on a read-only medium.
 
 import os
 import stat
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
@@ -25,6 +26,7 @@ from bankd.core.raft.messages import Configuration
 from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
 from bankd.file_errors import unreadable, unwritable
 from bankd.os_files import O_BINARY
+from bankd.snapshot.account_totals import AccountTotals, add_up_accounts
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
 from bankd.storage.files.damage import SnapshotDamaged
@@ -42,7 +44,7 @@ Watch = Callable[[int, int], None]
 
 @attrs.frozen
 class Content:
-    """The content of a sound snapshot: its balances add up to 0, and no customer's is negative."""
+    """The content of a sound snapshot: the balances of each currency add up to 0, and transactions are whole."""
 
     chunks: int
     content_bytes: int  # before compression
@@ -50,6 +52,8 @@ class Content:
     accounts: int
     transfers: int  # recorded outcomes
     openings: int  # recorded requests to open an account
+    other_rows: Counter[str]  # the rows of the history that are not transfers, by kind
+    totals: AccountTotals
 
 
 @attrs.frozen
@@ -79,10 +83,10 @@ def verify(path: Path, watch: Watch = lambda _size, _total: None) -> Found:
             reader = _reader(path, file)
             state = read_state(reader, watch)
             with closing(BackupHistory(reader)) as history:
-                history.check(state.ledger.freeze(), lambda size: watch(size, _total_bytes(reader)))
+                other_rows = history.check(state.ledger.freeze(), lambda size: watch(size, _total_bytes(reader)))
         except SnapshotDamaged as damage:
             return attrs.evolve(found, damage=damage)
-        return attrs.evolve(found, content=_content(reader, state))
+        return attrs.evolve(found, content=_content(reader, state, other_rows))
 
 
 def open_snapshot(path: Path) -> SnapshotReader:
@@ -205,13 +209,16 @@ def _read_header(path: Path, file: OsFile) -> Found:
         return found
 
 
-def _content(reader: SnapshotReader, state: State) -> Content:
-    head = state.ledger.freeze().head
+def _content(reader: SnapshotReader, state: State, other_rows: Counter[str]) -> Content:
+    frozen = state.ledger.freeze()
+    head = frozen.head
     return Content(
         chunks=reader.chunk_count,
         content_bytes=reader.content_bytes,
         content_id=reader.ref.content_id,
         accounts=head.accounts,
-        transfers=head.transfers,
+        transfers=head.transfers - other_rows.total(),
         openings=head.requests,
+        other_rows=other_rows,
+        totals=add_up_accounts(frozen),
     )

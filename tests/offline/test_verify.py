@@ -75,7 +75,7 @@ def test_report_of_a_sound_directory(bank):
     assert (report.log.entries, report.log.replaced, report.log.last_index, report.log.last_term) == (8, 2, 6, 3)
     assert report.log.hard_state == vote(3, "n3")
     ledger = report.ledger
-    assert (ledger.index, ledger.accounts, ledger.transfers, ledger.imbalance) == (6, 2, 3, 0)
+    assert (ledger.index, ledger.accounts, ledger.transfers, ledger.totals.imbalance) == (6, 2, 3, 0)
 
 
 @pytest.mark.parametrize("as_table", [True, False])
@@ -302,10 +302,10 @@ def test_balances_that_do_not_add_up_are_damage():
     replay = Replay()
     batch = decode_batch(commands(1, 1, opening("alice", 5), opening("bob", 5)).body)
     replay.ledger.apply(1, batch.time_ns, batch.commands)
-    assert replay.summary().imbalance == 0
+    assert replay.summary().totals.imbalance == 0
     assert replay.damages == []
     replay.ledger._accounts.balances[1] = -2
-    found = replay.summary()
+    found = replay.summary().totals
     assert (found.imbalance, found.negative_accounts) == (-7, 1)
     assert [str(damage) for damage in replay.damages] == [
         "ledger: expected balances that add up to 0, none below 0, not to -7, 1 below 0"
