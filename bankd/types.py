@@ -98,6 +98,11 @@ class Reason(IntEnum):
             return TransferStatus.COMMITTED_INVALID_ACCOUNT
         return TransferStatus.COMMITTED_LIMIT_EXCEEDED
 
+    @property
+    def beyond_status(self) -> "Reason | None":
+        """This reason, or None if its status says as much."""
+        return self if self > Reason.INVALID_REVERSAL else None
+
 
 @unique
 class LegKind(StrEnum):

@@ -7,6 +7,8 @@ key. Two control characters separate them, which no valid key or value contains.
 from collections.abc import Mapping
 from typing import Final
 
+from bankd.types import LABELS_BYTES_MAX, LABELS_MAX
+
 PAIR_END: Final = "\x1e"
 KEY_END: Final = "\x1f"
 
@@ -29,6 +31,13 @@ def update_labels(packed: str, changes: str) -> str:
     """Return the labels after an update. A change with an empty value removes its label."""
     merged = unpack_labels(packed) | unpack_labels(changes)
     return pack_labels({key: value for key, value in merged.items() if value})
+
+
+def labels_fit(packed: str) -> bool:
+    """Whether these labels are within the limits on pairs and bytes."""
+    pairs = packed.count(KEY_END)
+    separators = pairs + packed.count(PAIR_END)
+    return pairs <= LABELS_MAX and len(packed.encode(errors="replace")) - separators <= LABELS_BYTES_MAX
 
 
 def has_labels(packed: str, wanted: str) -> bool:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import attrs
 
-from bankd.core.ledger.core import FrozenState, Ledger
+from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST

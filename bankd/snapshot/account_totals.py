@@ -6,7 +6,7 @@ from itertools import islice
 
 import attrs
 
-from bankd.core.ledger.core import FrozenState
+from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.types import DEFAULT_CURRENCY, AccountState, Currency
 from bankd.units import format_money

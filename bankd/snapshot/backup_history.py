@@ -10,8 +10,8 @@ from pathlib import Path
 
 import attrs
 
-from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
+from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX, StateInvalid
 from bankd.errors import FileUnusable
 from bankd.snapshot.row_check import RowCheck

@@ -16,8 +16,8 @@ from typing import Final
 
 import numpy as np
 
-from bankd.core.ledger.core import FrozenState
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
+from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.versions import CLUSTER_VERSION_NEWEST

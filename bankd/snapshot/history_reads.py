@@ -30,7 +30,7 @@ from bankd.core.ledger.filed import (
     of_kind,
 )
 from bankd.core.ledger.queries import ListTransfers
-from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, TEXTS_READ_MAX
+from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, VALUES_READ_MAX
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.jobs import Work, blocking, run_blocking
@@ -244,7 +244,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         found: Iterator[tuple[int, int]] = ((row, 0) for row in (reversed(rows) if newest_first else rows))
     else:
         found = files.balances_of(number, begin, end, newest_first=newest_first)
-    page = _Page(query, found, limit, TEXTS_READ_MAX if query.text else ROWS_READ_MAX)
+    page = _Page(query, found, limit, VALUES_READ_MAX if query.text else ROWS_READ_MAX)
     while not (yield from blocking(partial(page.read_some, files))):
         pass
     read = PageRead(
@@ -252,7 +252,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         balances=() if number is None else tuple(page.balances),
         balance=balance,
         next_row=None if page.last is None else page.last if newest_first else page.last + 1,
-        rows_read=page.reads * (ROWS_READ_MAX // TEXTS_READ_MAX if query.text else 1),
+        rows_read=page.reads * (ROWS_READ_MAX // VALUES_READ_MAX if query.text else 1),
     )
     if wanted.after is None:
         return read

@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.block_validation import require
-from bankd.core.ledger.core import FrozenState
+from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import EntryRows, StateInvalid, TransferRows
 from bankd.snapshot.account_totals import account_blocks
 from bankd.storage.history.format import HistoryBlock

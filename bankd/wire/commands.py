@@ -10,10 +10,14 @@ have no value in those columns.
 from collections.abc import Sequence
 from typing import Final
 
+import attrs
+
 from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, ValueColumns
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
+from bankd.pb import bank_pb2, entry_pb2, ledger_pb2
 from bankd.types import AccountId, TxId
+
+Signed = SubmitTransfers | SubmitTransactions  # a command whose rows record their caller
 
 _PLURALS: Final = tuple(column.plural for column in (*REQUIRED, *OPTIONAL))
 
@@ -48,6 +52,15 @@ def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransf
         request.amounts[:],
         {column.name: values[:] for column in OPTIONAL if any(values := getattr(request, column.plural, ()))},
     )
+
+
+def with_origin(command: Signed, origin: entry_pb2.Origin) -> Signed:
+    """Return a command with what the node that checked its caller's rights has put beside it (K34)."""
+    if isinstance(command, SubmitTransactions):
+        return attrs.evolve(command, caller=origin.caller, unforced=frozenset(map(AccountId, origin.unforced)))
+    if not origin.caller:
+        return command
+    return attrs.evolve(command, optional={**command.optional, "caller": [origin.caller] * len(command.tx_ids)})
 
 
 def count_rows(request: ledger_pb2.SubmitTransfersRequest) -> int:

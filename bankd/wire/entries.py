@@ -15,9 +15,9 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from bankd.core.ledger.commands import Command, Unreadable
+from bankd.core.ledger.commands import Command, SubmitTransactions, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Configuration
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, unreadable_version
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE, unreadable_version
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.pb import entry_pb2 as pb
 from bankd.types import DirectoryId, NodeId, TimeNs, frozen
@@ -25,6 +25,7 @@ from bankd.wire import commands
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, parse, varint, varint_tag
 from bankd.wire.schemas import batch_class
+from bankd.wire.transactions import decode_transactions
 
 _VERSION_TAG: Final = varint_tag(pb.CommandBatch.VERSION_FIELD_NUMBER)
 _TIME_TAG: Final = fixed64_tag(pb.CommandBatch.TIME_NS_FIELD_NUMBER)
@@ -33,7 +34,9 @@ _COMMAND_TAGS: Final[Mapping[Method, bytes]] = {
     Method.CREATE_ACCOUNT: bytes_tag(pb.Command.CREATE_ACCOUNT_FIELD_NUMBER),
     Method.TRANSFER: bytes_tag(pb.Command.TRANSFER_FIELD_NUMBER),
     Method.SUBMIT_TRANSFERS: bytes_tag(pb.Command.SUBMIT_TRANSFERS_FIELD_NUMBER),
+    Method.SUBMIT_TRANSACTIONS: bytes_tag(pb.Command.SUBMIT_TRANSACTIONS_FIELD_NUMBER),
 }
+_ORIGIN_TAG: Final = bytes_tag(pb.Command.ORIGIN_FIELD_NUMBER)
 
 
 @frozen
@@ -52,9 +55,11 @@ def encode_batch_head(time_ns: TimeNs, version: int = CLUSTER_VERSION_FIRST) -> 
     return _VERSION_TAG + varint(version) + _TIME_TAG + time_ns.to_bytes(8, "little")
 
 
-def wrap_command(method: Method, request_body: bytes) -> bytes:
-    """A client's write request, unopened, as one element of a batch: at most 12 bytes more."""
+def wrap_command(method: Method, request_body: bytes, origin: bytes = b"") -> bytes:
+    """Return a client's write request, unopened, as one element of a batch. `origin` is an encoded Origin, or empty."""
     command = _COMMAND_TAGS[method] + varint(len(request_body)) + request_body
+    if origin:
+        command += bytes_field(_ORIGIN_TAG, origin)
     return _BATCH_TAG + varint(len(command)) + command
 
 
@@ -83,7 +88,7 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     if batch.version != version:
         return _decode_one_by_one(body, version_max)
     _check_version(version, version_max)
-    return DecodedBatch(TimeNs(batch.time_ns), [_command(one) for one in batch.commands], version)
+    return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands], version)
 
 
 def _decode_one_by_one(body: bytes, version_max: int) -> DecodedBatch:
@@ -104,21 +109,26 @@ def _check_version(version: int, version_max: int) -> None:
 
 def _sealed_command(sealed: bytes, version: int) -> Command:
     try:
-        return _command(parse_wrapped(bytes_field(_BATCH_TAG, sealed), version))
+        return _command(parse_wrapped(bytes_field(_BATCH_TAG, sealed), version), version)
     except ProtocolError:
         return Unreadable()
 
 
-def _command(command: pb.Command) -> Command:
+def _command(command: pb.Command, version: int) -> Command:
+    rows: SubmitTransfers | SubmitTransactions
     match command.WhichOneof("kind"):
         case "submit_transfers":
-            return commands.submit_transfers(command.submit_transfers)
+            rows = commands.submit_transfers(command.submit_transfers)
         case "transfer":
-            return commands.transfer(command.transfer)
+            rows = commands.transfer(command.transfer)
+        case "submit_transactions":
+            rows = decode_transactions(command.submit_transactions)
         case "create_account":
             return commands.create_account(command.create_account)
         case _:
             return Unreadable()
+    has_origin = version >= TRANSACTIONS_SINCE and command.HasField("origin")
+    return commands.with_origin(rows, command.origin) if has_origin else rows
 
 
 def encode_configuration(configuration: Configuration, addresses: Mapping[NodeId, str]) -> bytes:

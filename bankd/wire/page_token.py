@@ -108,4 +108,7 @@ def _checksum(query: ListTransfers) -> str:
         query.newest_first,
         query.text,
     )
-    return f"{crc32(chr(0).join(map(str, conditions)).encode()):08x}"
+    later = (",".join(query.kinds), query.reference, query.value_date_min, query.value_date_max)
+    # Without the later conditions, a token is the one that older nodes make and expect.
+    named = (*conditions, *later) if any(later) else conditions
+    return f"{crc32(chr(0).join(map(str, named)).encode()):08x}"

@@ -9,23 +9,28 @@ Invariant: a Write's command is what `decode_batch` reads from an entry that hol
 programs could read differently.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
 import attrs
 
-from bankd.core.columns import OPTIONAL, REQUIRED
+from bankd.core.columns import OPTIONAL, REQUIRED, STORED
 from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
+from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import Command
+from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
 from bankd.core.ledger.queries import (
     GetAccount,
     GetBalance,
+    GetTransaction,
     GetTransfer,
     ListAccounts,
     ListChanges,
+    ListCurrencies,
     ListTransfers,
     Query,
+    SumBalances,
 )
 from bankd.core.ledger.validation import (
     texts_well_formed,
@@ -35,19 +40,24 @@ from bankd.core.ledger.validation import (
     validate_time,
     validate_transfers,
     validate_tx_id,
+    validate_value,
 )
-from bankd.core.versions import NEWEST_VERSIONS, Versions
+from bankd.core.versions import NEWEST_VERSIONS, TRANSACTIONS_SINCE, Versions
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
+from bankd.pb import bank_pb2, cluster_pb2, entry_pb2, ledger_pb2
 from bankd.status import Newcomer
 from bankd.types import (
+    BATCH_LEGS_MAX,
     BATCH_TRANSFERS_MAX,
+    ID_BYTES_MAX,
+    LABELS_MAX,
     LINEARIZABLE,
     MEMO_BYTES_MAX,
     OPENING_ACCOUNT,
     AccountId,
     AtLeast,
     Bounded,
+    LegKind,
     Linearizable,
     LogIndex,
     NodeId,
@@ -64,7 +74,8 @@ from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
 from bankd.wire.page_token import decode_position, decode_token, join_suffix
 from bankd.wire.protobuf import Parsable, is_address, parse
-from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields
+from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
+from bankd.wire.transactions import count_legs, decode_transactions
 
 PAGE_ACCOUNTS_DEFAULT: Final = 100
 PAGE_ACCOUNTS_MAX: Final = 1000
@@ -77,6 +88,8 @@ WAIT_MS_MAX: Final = 30_000  # for a change; half of the time that any call gets
 # take 0.1 s for a million empty rows.
 _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
+# The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 50 other ones.
+_LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 50) * BATCH_LEGS_MAX
 
 _STATUSES: Final = frozenset(int(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN)
 
@@ -160,18 +173,36 @@ Request = (
 )
 
 
-def decode_request(method: int, body: bytes, versions: Versions = NEWEST_VERSIONS) -> Request | Refusal:
-    """Read one call. Never raises on what a client sent. A write is read as it would be logged now."""
+def decode_request(
+    method: int, body: bytes, versions: Versions = NEWEST_VERSIONS, origin: bytes = b""
+) -> Request | Refusal:
+    """Read one call. Never raises on what a client sent. A write is read as it would be logged now.
+
+    `origin` is an encoded Origin, from the node that checked the caller's rights. It is logged beside a write whose
+    rows record it.
+    """
     if len(body) > REQUEST_BYTES_MAX:
         return too_large(len(body))
     try:
         if (read_write := _WRITE_READERS.get(method)) is not None:
-            return read_write(versions, body)
+            write = read_write(versions, body)
+            return _with_origin(write, body, origin, versions) if origin and isinstance(write, Write) else write
         if (read := _READERS.get(method)) is not None:
             return read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
-        return Refusal(Code.UNIMPLEMENTED, "METHOD_UNKNOWN", f"this node knows no method {method}")
+        return _method_unknown(method)
     except ProtocolError as error:
         return Refusal(Code.INVALID_ARGUMENT, "REQUEST_MALFORMED", str(error))
+
+
+def _with_origin(write: Write, body: bytes, origin: bytes, versions: Versions) -> Write:
+    if versions.now < TRANSACTIONS_SINCE or not isinstance(write.command, commands.Signed):
+        return write
+    command = commands.with_origin(write.command, parse(entry_pb2.Origin, origin))
+    return Write(write.method, command, wrap_command(write.method, body, origin))
+
+
+def _method_unknown(method: int) -> Refusal:
+    return Refusal(Code.UNIMPLEMENTED, "METHOD_UNKNOWN", f"this node knows no method {method}")
 
 
 def too_large(size_bytes: int) -> Refusal:
@@ -205,8 +236,8 @@ def _transfer(versions: Versions, body: bytes) -> Write | Refusal:
 
 
 def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
-    if len(body) > _CONTROLS_MAX and len(body) - len(body.translate(None, _CONTROLS)) > _CONTROLS_MAX:
-        return _too_many_controls()
+    if _has_more_controls(body, _CONTROLS_MAX):
+        return _too_many_controls(BATCH_TRANSFERS_MAX, "transfers")
     raw = wrap_command(Method.SUBMIT_TRANSFERS, body)
     request = parse_wrapped(raw, versions.now).submit_transfers
     # Nothing looks at each element before their number is known: a few kilobytes, compressed, can hold millions.
@@ -226,9 +257,32 @@ def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
     return refusal or Write(Method.SUBMIT_TRANSFERS, command, raw)
 
 
-def _too_many_controls() -> Refusal:
-    message = f"a batch has at most {BATCH_TRANSFERS_MAX} transfers, without control characters in their texts, and this one has many more"  # noqa: E501
-    return Refusal(Code.INVALID_ARGUMENT, "BATCH_TOO_LARGE", message, metadata={"limit": str(BATCH_TRANSFERS_MAX)})
+def _submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
+    if versions.newest < TRANSACTIONS_SINCE:
+        return _method_unknown(Method.SUBMIT_TRANSACTIONS)
+    if versions.now < TRANSACTIONS_SINCE:
+        return too_low(versions.now, "a transaction", TRANSACTIONS_SINCE)
+    if _has_more_controls(body, _LEG_CONTROLS_MAX):
+        return _too_many_controls(BATCH_LEGS_MAX, "legs")
+    raw = wrap_command(Method.SUBMIT_TRANSACTIONS, body)
+    request = parse_wrapped(raw, versions.now).submit_transactions
+    # Nothing looks at each element before their number is known.
+    refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(request))
+    if refusal := refusal or refuse_unknown_fields(request):
+        return refusal
+    command = decode_transactions(request)
+    return validate_transactions(command) or Write(Method.SUBMIT_TRANSACTIONS, command, raw)
+
+
+def _has_more_controls(body: bytes, controls_max: int) -> bool:
+    return len(body) > controls_max and len(body) - len(body.translate(None, _CONTROLS)) > controls_max
+
+
+def _too_many_controls(limit: int, what: str) -> Refusal:
+    message = (
+        f"a batch has at most {limit} {what}, without control characters in their texts, and this one has many more"
+    )
+    return Refusal(Code.INVALID_ARGUMENT, "BATCH_TOO_LARGE", message, metadata={"limit": str(limit)})
 
 
 def _too_much_unknown() -> Refusal:
@@ -276,10 +330,51 @@ def _list_accounts(body: bytes) -> Read | Refusal:
         return Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message)
     if request.after and (refusal := validate_account_id(request.after, system_allowed=True)):
         return refusal
+    labels = pack_labels(request.labels)
+    if (refusal := _refuse_selection(request.prefix, labels)) is not None:
+        return refusal
     mode = decode_read_mode(request.read)
     if request.at_index and not isinstance(mode, Linearizable):  # any node that has applied as much has the same page
         mode = AtLeast(LogIndex(request.at_index))
-    return Read(ListAccounts(request.after, limit, request.system, request.at_index), mode)
+    return Read(ListAccounts(request.after, limit, request.system, request.at_index, request.prefix, labels), mode)
+
+
+def _sum_balances(body: bytes) -> Read | Refusal:
+    request = parse(ledger_pb2.SumBalancesRequest, body)
+    query, mode = (
+        SumBalances(request.prefix, pack_labels(request.labels), request.system),
+        decode_read_mode(request.read),
+    )
+    # A sum takes a while, so the age of the state when it is answered says too little about the sum.
+    return _refuse_selection(query.prefix, query.labels) or Read(
+        query, LINEARIZABLE if isinstance(mode, Bounded) else mode
+    )
+
+
+def _refuse_selection(prefix: str, labels: str) -> Refusal | None:
+    """Return why accounts cannot be selected by this prefix and these packed labels, or None."""
+    if not texts_well_formed((prefix,), ID_BYTES_MAX):
+        message = f"prefix must be at most {ID_BYTES_MAX} bytes without control characters, as an account id"
+        return Refusal(Code.INVALID_ARGUMENT, "PREFIX_INVALID", message)
+    return validate_value(STORED["labels"], labels)
+
+
+def _list_currencies(body: bytes) -> Read:
+    return Read(ListCurrencies(), decode_read_mode(parse(ledger_pb2.ListCurrenciesRequest, body).read))
+
+
+def _get_transaction(body: bytes) -> Read | Refusal:
+    request = parse(ledger_pb2.GetTransactionRequest, body)
+    tx_id = TxId(request.tx_id)
+    return validate_tx_id(tx_id) or Read(GetTransaction(tx_id), decode_read_mode(request.read))
+
+
+def _decode_kinds(names: Iterable[str]) -> tuple[LegKind, ...] | Refusal:
+    kinds = sorted(set(names))
+    if unknown := [name for name in kinds if name not in tuple(LegKind)]:
+        message = f"no row has the kind {unknown[0][:40]!r}; the kinds are {', '.join(LegKind)}"
+        return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
+    return tuple(map(LegKind, kinds))
 
 
 def _list_transfers(body: bytes) -> Read | Refusal:
@@ -296,6 +391,16 @@ def _list_transfers(body: bytes) -> Read | Refusal:
     if not texts_well_formed((request.text,), MEMO_BYTES_MAX):
         message = f"text must be at most {MEMO_BYTES_MAX} bytes without control characters, as a memo"
         return Refusal(Code.INVALID_ARGUMENT, "TEXT_INVALID", message)
+    if isinstance(kinds := _decode_kinds(request.kinds), Refusal):
+        return kinds
+    exact = (
+        ("reference", request.reference),
+        ("value_date", request.value_date_min),
+        ("value_date", request.value_date_max),
+    )
+    for name, value in exact:
+        if (refusal := validate_value(STORED[name], value)) is not None:
+            return refusal
     query = ListTransfers(
         account=account,
         since_ns=request.since_ns,
@@ -305,6 +410,10 @@ def _list_transfers(body: bytes) -> Read | Refusal:
         text=request.text,
         newest_first=request.newest_first,
         limit=limit,
+        kinds=kinds,
+        reference=request.reference,
+        value_date_min=request.value_date_min,
+        value_date_max=request.value_date_max,
     )
     token = join_suffix(request.page_token, request.page_token_suffix)
     if not token:
@@ -339,8 +448,10 @@ def _list_changes(body: bytes) -> Read | Refusal:
         return refusal
     if isinstance(decoded, Refusal):
         return decoded
+    if isinstance(kinds := _decode_kinds(request.kinds), Refusal):
+        return kinds
     after, mark = decoded
-    query = ListChanges(after, account, limit, mark)
+    query = ListChanges(after, account, limit, mark, kinds)
     return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
 
 
@@ -387,6 +498,7 @@ _WRITE_READERS: Final[Mapping[int, Callable[[Versions, bytes], Write | Refusal]]
     Method.CREATE_ACCOUNT: _create_account,
     Method.TRANSFER: _transfer,
     Method.SUBMIT_TRANSFERS: _submit_transfers,
+    Method.SUBMIT_TRANSACTIONS: _submit_transactions,
 }
 _READERS: Final[Mapping[int, Callable[[bytes], Request | Refusal]]] = {
     Method.GET_BALANCE: partial(_read_account, bank_pb2.GetBalanceRequest, GetBalance),
@@ -395,6 +507,9 @@ _READERS: Final[Mapping[int, Callable[[bytes], Request | Refusal]]] = {
     Method.LIST_ACCOUNTS: _list_accounts,
     Method.LIST_TRANSFERS: _list_transfers,
     Method.LIST_CHANGES: _list_changes,
+    Method.GET_TRANSACTION: _get_transaction,
+    Method.LIST_CURRENCIES: _list_currencies,
+    Method.SUM_BALANCES: _sum_balances,
     Method.GET_NODE_STATUS: partial(_without_fields, cluster_pb2.GetNodeStatusRequest, GetNodeStatus()),
     Method.GET_MEMBERS: partial(_without_fields, cluster_pb2.GetMembersRequest, GetMembers()),
     Method.GET_DIGEST: _get_digest,

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from itertools import repeat
 from typing import Any, Final, assert_never, cast
 
+from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import (
     AccountCreated,
     AccountRecord,
@@ -18,6 +19,7 @@ from bankd.core.ledger.commands import (
     RequestConflict,
     RowDetail,
     SubmitTransfers,
+    TransactionsDone,
     TransferRecord,
     TransfersDone,
 )
@@ -29,8 +31,10 @@ from bankd.core.ledger.queries import (
     Change,
     ChangePosition,
     ChangesPage,
+    CurrenciesFound,
     GetAccount,
     GetBalance,
+    GetTransaction,
     GetTransfer,
     ListAccounts,
     ListChanges,
@@ -38,6 +42,8 @@ from bankd.core.ledger.queries import (
     Mark,
     NotFound,
     OtherHistory,
+    SumsFound,
+    TransactionFound,
     TransferFound,
     TransfersPage,
 )
@@ -54,7 +60,18 @@ from bankd.status import (
     SnapshotPart,
     SnapshotTaken,
 )
-from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, Linearizable, LogIndex, TransferStatus
+from bankd.types import (
+    NO_CEILING,
+    ROW_ID_CONFLICT,
+    ROW_MALFORMED,
+    AccountState,
+    Currency,
+    LegKind,
+    Linearizable,
+    LogIndex,
+    Reason,
+    TransferStatus,
+)
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
 from bankd.wire.requests import Read, Request, Write
@@ -67,6 +84,7 @@ from bankd.wire.status_codec import (
     encode_mesh_status,
     encode_node_status,
 )
+from bankd.wire.transactions import currency_message, encode_transactions_done, message_fields
 
 ACCOUNT_CREATED: Final = "Account created"
 ACCOUNT_EXISTS: Final = "Account already exists"
@@ -103,7 +121,19 @@ def encode_response(
         case TransfersDone():
             return _transfer(request, result) if method == Method.TRANSFER else _batch(result)
         case BalanceFound():
-            return encode_balance(result.balance, index, age_ms)
+            return encode_balance(result, index, age_ms)
+        case TransactionsDone():
+            return encode_transactions_done(result)
+        case TransactionFound(rows=rows):
+            messages = [_record(row, None, reversed=row.reversed) for row in rows]
+            return ledger_pb2.GetTransactionResponse(rows=messages, index=index, age_ms=age_ms).SerializeToString()
+        case CurrenciesFound():
+            currencies = map(currency_message, result.currencies)
+            return ledger_pb2.ListCurrenciesResponse(
+                currencies=currencies, index=index, age_ms=age_ms
+            ).SerializeToString()
+        case SumsFound():
+            return _sums(result)
         case AccountCreated():
             return _account_created(result)
         case TransferFound(record=transfer):
@@ -145,12 +175,22 @@ def encode_response(
             assert_never(result)
 
 
-def encode_balance(balance: int, index: int, age_ms: int = 0) -> bytes:
+def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
     response = bank_pb2.GetBalanceResponse()  # with keywords it takes twice as long
-    response.balance, response.index = balance, index
+    response.balance, response.index = found.balance, index
+    if found.currency.code:
+        response.currency, response.exponent = found.currency.code, found.currency.exponent
     if age_ms:
         response.age_ms = age_ms
     return response.SerializeToString()
+
+
+def _sums(found: SumsFound) -> bytes:
+    sums = [
+        ledger_pb2.BalanceSum(currency=currency_message(one.currency), balance=str(one.balance), accounts=one.accounts)
+        for one in found.sums
+    ]
+    return ledger_pb2.SumBalancesResponse(sums=sums, index=found.index).SerializeToString()
 
 
 def _account_created(created: AccountCreated) -> bytes:
@@ -180,7 +220,23 @@ def _transfer(request: Request, done: TransfersDone) -> bytes | Refusal:
         response.missing.extend(detail.missing)
         if detail.available is not None:
             response.available = detail.available
+        if detail.reason is not None:
+            response.reason, response.message = detail.reason.name, _message(detail.reason)
+    if done.currencies and (currency := _named_currency(request, done)) is not None:
+        response.currency, response.exponent = currency.code, currency.exponent
     return response.SerializeToString()
+
+
+def _named_currency(request: Request, done: TransfersDone) -> Currency | None:
+    """Return the currency that a single transfer named. `done` may have others, of the rest of its bundle."""
+    command = request.command if isinstance(request, Write) else None
+    codes = command.optional.get("currency", ()) if isinstance(command, SubmitTransfers) else ()
+    return next((currency for currency in done.currencies if currency.code in codes), None)
+
+
+def _message(reason: Reason) -> str:
+    """Return the words for people. Those of the five statuses are fixed."""
+    return TRANSFER_MESSAGES.get(reason) or reason.name.replace("_", " ").capitalize()
 
 
 def _batch(done: TransfersDone) -> bytes:
@@ -189,6 +245,7 @@ def _batch(done: TransfersDone) -> bytes:
         time_ns=done.time_ns,
         outcomes=done.outcomes,
         details=[_detail(row, detail) for row, detail in sorted(done.details.items())] if done.details else (),
+        currencies=map(currency_message, done.currencies) if done.currencies else None,
     ).SerializeToString()
 
 
@@ -201,14 +258,19 @@ def _detail(row: int, detail: RowDetail) -> ledger_pb2.TransferDetail:
         differs=detail.differs,
         missing=detail.missing,
         repeated=detail.repeated,
+        reason=None if detail.reason is None else detail.reason.name,
     )
 
 
-def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> bytes:
+def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    if record.kind is not LegKind.TRANSFER:  # OK would mean that it was paid, and NOT_FOUND that it is not committed
+        message = f"{record.tx_id!r} is recorded, but as a row of the kind '{record.kind}' (ask GetTransaction)"
+        metadata = {"client_tx_id": record.tx_id, "kind": record.kind.value}
+        return Refusal(Code.FAILED_PRECONDITION, "NOT_A_TRANSFER", message, metadata=metadata)
     fields = _outcome_fields(record)
     fields["from"] = bank_pb2.AccountId(id=record.source)  # a keyword, so it cannot be written as an argument
     response = bank_pb2.GetTransferStatusResponse(
-        message=TRANSFER_MESSAGES[record.status],
+        message=_message(record.reason),
         to=bank_pb2.AccountId(id=record.target),
         read_index=index,
         reversed=record.reversed,
@@ -301,27 +363,37 @@ def _change(change: Change, page_mark: Mark | None) -> ledger_pb2.Change:
     return ledger_pb2.Change(position=position, transfer=_record(record, change.balance))
 
 
-def _record(record: TransferRecord, balance: int | None) -> ledger_pb2.Transfer:
+def _record(record: TransferRecord, balance: int | None, **others: Any) -> ledger_pb2.Transfer:
     return ledger_pb2.Transfer(
         client_tx_id=record.tx_id,
         source=record.source,
         target=record.target,
         balance=balance,
+        **others,
         **_outcome_fields(record),
     )
 
 
 def _outcome_fields(record: TransferRecord) -> dict[str, Any]:
     """Return the fields that all messages about a recorded transfer have in common."""
-    return {
+    fields: dict[str, Any] = {
         "amount": record.amount,
         "status": record.status,
         "index": record.index,
         "time_ns": record.time_ns,
         "available": record.available,
         "missing": record.missing,
-        **record.optional,
     }
+    if record.optional:
+        fields |= message_fields(record.optional)
+        fields.pop("undone", None)  # `missing` says what follows from it
+    if record.reason.beyond_status is not None:
+        fields["reason"] = record.reason.name
+    return fields | _currency_fields(record.currency) if record.currency.code else fields
+
+
+def _currency_fields(currency: Currency) -> dict[str, Any]:
+    return {"currency": currency.code, "exponent": currency.exponent} if currency.code else {}
 
 
 def _account(record: AccountRecord) -> ledger_pb2.Account:
@@ -331,11 +403,20 @@ def _account(record: AccountRecord) -> ledger_pb2.Account:
         initial_balance=record.initial_balance,
         created_index=record.created_index,
         created_ns=record.created_ns,
+        floor=record.floor,
+        ceiling=None if record.ceiling == NO_CEILING else record.ceiling,
+        state="" if record.state is AccountState.OPEN else record.state.value,
+        labels=unpack_labels(record.labels),
+        updated_index=record.updated_index,
+        **_currency_fields(record.currency),
     )
 
 
 def _not_found(request: Request, index: LogIndex) -> Refusal:
     match request:
+        case Read(query=GetTransaction(tx_id=tx_id)):
+            message = f"transaction {tx_id!r} is not committed as of index {index}"
+            return Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata={"client_tx_id": tx_id})
         case Read(query=GetTransfer(tx_id=tx_id)):
             message = f"transfer {tx_id!r} is not committed as of index {index}"
             return Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata={"client_tx_id": tx_id})

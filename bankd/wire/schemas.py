@@ -92,11 +92,25 @@ def refuse_later_fields(versions: Versions, *messages: Message) -> Refusal | Non
         for at in range(len(unknown)):
             name, since = later.get((message.DESCRIPTOR.full_name, unknown[at].field_number), ("", version))
             if version < since <= newest:  # one that came after `newest` is not known here
-                return _too_low(version, name, since)
+                return too_low(version, name, since)
     return None
 
 
-def _too_low(version: int, field: str, since: int) -> Refusal:
+def refuse_unknown_fields(request: Message) -> Refusal | None:
+    """Return why a request is refused if it has a field, at any depth, that this program does not know. Otherwise None.
+
+    A leg without one of its fields might do something else than its client meant, such as pay without a condition.
+    """
+    size_bytes = request.ByteSize()
+    request.DiscardUnknownFields()
+    if request.ByteSize() == size_bytes:
+        return None
+    message = "the request has a field that this node does not know; nothing was written (upgrade the nodes)"
+    return Refusal(Code.INVALID_ARGUMENT, "FIELD_UNKNOWN", message)
+
+
+def too_low(version: int, field: str, since: int) -> Refusal:
+    """Return the refusal of something that came with the version `since`, in a cluster of this version."""
     return Refusal(
         Code.FAILED_PRECONDITION,
         CLUSTER_VERSION_TOO_LOW,

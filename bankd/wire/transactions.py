@@ -12,6 +12,7 @@ from bankd.core.columns import STORED, Kind, Values
 from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction, TransactionDone, TransactionsDone
 from bankd.errors import ProtocolError
+from bankd.pb import bank_pb2
 from bankd.pb import ledger_pb2 as pb
 from bankd.types import AccountId, Currency, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
 from bankd.wire.protobuf import parse, to_message, to_value
@@ -26,6 +27,10 @@ _TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member
 
 def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
     return SubmitTransactions([decode_transaction(transaction) for transaction in request.transactions])
+
+
+def count_legs(request: pb.SubmitTransactionsRequest) -> int:
+    return sum([len(transaction.legs) for transaction in request.transactions])
 
 
 def decode_transaction(message: pb.Transaction) -> Transaction:
@@ -114,7 +119,7 @@ def decode_transactions_done(body: bytes, transactions: int) -> TransactionsDone
 
 def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
     index, time_ns = LogIndex(message.index), TimeNs(message.time_ns)
-    if message.status == _OK:
+    if message.status == bank_pb2.COMMITTED_OK:
         return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=tuple(message.amounts))
     return TransactionDone(
         reason=None if message.reason == ID_CONFLICT else decode_reason(message.status, message.reason),

@@ -49,7 +49,7 @@ class StoredFiles:
 def small_pages(monkeypatch):
     """Limits that a few transfers reach."""
     monkeypatch.setattr(history_reads, "ROWS_READ_MAX", 5)
-    monkeypatch.setattr(history_reads, "TEXTS_READ_MAX", 5)
+    monkeypatch.setattr(history_reads, "VALUES_READ_MAX", 5)
 
 
 @pytest.mark.parametrize("seed", range(3))

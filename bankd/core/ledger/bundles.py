@@ -36,7 +36,7 @@ def split_outcome(done: TransfersDone, sizes: Iterable[int]) -> list[TransfersDo
     for size in sizes:
         end = begin + size
         own = {row - begin: details[row] for row in range(begin, end) if row in details} if details else {}
-        parts.append(TransfersDone(index, time_ns, outcomes[begin:end], own))
+        parts.append(TransfersDone(index, time_ns, outcomes[begin:end], own, done.currencies))
         begin = end
     return parts
 

@@ -7,16 +7,15 @@ contains, and nothing is raised.
 | module | its job |
 |---|---|
 | `commands`, `queries` | what goes in and comes out, as plain values |
-| `validation` | checks requests without any state |
-| `apply_transfers`, `reversals`, `openings` | decide transfers, and account openings |
-| `accounts`, `transfers`, `transfer_index`, `entry_runs`, `sparse_column` | the state |
-| `history`, `account_index` | find recorded transfers |
-| `filed`, `read_back` | transfers and requests that have left the memory for history files |
-| `sorted_ids`, `past_accounts` | list accounts in order, also as they were at a log index |
-| `changes` | list openings and transfers in log order |
-| `marks` | tells positions of this ledger from those of others |
+| `validation`, `leg_validation` | check requests without any state |
+| `rules`, `reversals` | decide one leg |
+| `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
+| `openings` | decides requests to open an account |
+| `state/` | accounts, their settings, currencies, and the rows of the history with their indexes |
+| `reads/` | pages of the history, of changes and of past accounts, and sums |
+| `filed` | rows and requests that have left the memory for history files |
 | `digest` | the state digest |
-| `state_blocks` | the state at one log index in blocks, for snapshots |
+| `frozen` | the state at one log index in blocks, for snapshots |
 | `restore`, `block_validation` | make a ledger from these blocks |
 | `partial_ledger` | make one that decides certain transfers as this one would |
 
@@ -24,37 +23,53 @@ The oldest transfers and requests leave the memory when the driver has written t
 `forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
 (`RowsWanted`, `PageWanted`), and has changed nothing.
 
-Invariants: M1 to M3 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
+Invariants: M1 to M7 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
-from typing import Final, assert_never
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, groupby
+from typing import Any, Final, assert_never
 
 import attrs
 
-from bankd.core.ledger.apply_transfers import TransferApplier
-from bankd.core.ledger.commands import Command, CreateAccount, Malformed, Outcome, SubmitTransfers, Unreadable
+from bankd.core.ledger.apply_transactions import apply_transactions
+from bankd.core.ledger.apply_transfers import apply_transfers
+from bankd.core.ledger.commands import (
+    Command,
+    CreateAccount,
+    Malformed,
+    Outcome,
+    SubmitTransactions,
+    SubmitTransfers,
+    Unreadable,
+    row_ids,
+)
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
 from bankd.core.ledger.filed import BalancesWanted, Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.frozen import FrozenState
+from bankd.core.ledger.leg_validation import transactions_well_formed
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.queries import (
     AccountFound,
-    AccountsPage,
     Answer,
     BalanceFound,
     ChangePosition,
     ChangesPage,
+    CurrenciesFound,
     GetAccount,
     GetBalance,
+    GetTransaction,
     GetTransfer,
     ListAccounts,
     ListChanges,
+    ListCurrencies,
     ListTransfers,
     Mark,
     NotFound,
     OtherHistory,
     Query,
+    SumBalances,
+    TransactionFound,
     TransferFound,
     TransfersPage,
 )
@@ -62,11 +77,13 @@ from bankd.core.ledger.reads.changes import Changes
 from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.reads.past_accounts import PastAccounts, filed_accounts
+from bankd.core.ledger.reads.sums import Summation, Sums
+from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
-from bankd.core.ledger.state.blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
+from bankd.core.ledger.state.blocks import StateHead
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import AccountId, LogIndex, TimeNs
+from bankd.types import AccountId, LogIndex, TimeNs, TxId
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches
 
@@ -82,9 +99,7 @@ class Ledger:
     last_time_ns: TimeNs = TimeNs(0)
     digest: bytes = EMPTY_DIGEST
     _accounts: Accounts = attrs.field(factory=Accounts)
-    _transfers: Transfers = attrs.field(
-        default=attrs.Factory(lambda own: Transfers(own._accounts.ids), takes_self=True)
-    )
+    _transfers: Transfers = attrs.field(default=attrs.Factory(lambda own: Transfers(own._accounts), takes_self=True))
     _openings: Openings = attrs.field(default=attrs.Factory(lambda own: Openings(own._accounts), takes_self=True))
     _history: History = attrs.field(
         init=False, default=attrs.Factory(lambda own: History(own._accounts, own._transfers), takes_self=True)
@@ -103,6 +118,8 @@ class Ledger:
             lambda own: PastAccounts(own._accounts, own._transfers, own._history.by_account), takes_self=True
         ),
     )
+    legs_applied: int = attrs.field(init=False, default=0)  # by this object, retries included; no part of the state
+    _sums: Sums = attrs.field(init=False, default=attrs.Factory(lambda own: Sums(own._accounts), takes_self=True))
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
 
     @property
@@ -112,7 +129,7 @@ class Ledger:
 
     @property
     def transfer_count(self) -> int:
-        """The number of recorded transfers, whatever their outcome."""
+        """The number of rows in the history, whatever their kind and their outcome."""
         return len(self._transfers)
 
     @property
@@ -134,6 +151,10 @@ class Ledger:
         """Add up all balances, `@opening` included. The sum must be 0 (M1). Takes about 5 ms for a million accounts."""
         return sum(self._accounts.balances)
 
+    def begin_sum(self, query: SumBalances) -> Summation:
+        """Return a sum over the accounts as they are now. The ledger may apply entries between its steps."""
+        return Summation(self._accounts, query, self.applied_index)
+
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted:
         """Apply the commands of the entry at `index`, in order. Return one outcome for each.
 
@@ -147,15 +168,13 @@ class Ledger:
             return wanted
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
-        trace: list[bytes] = []
-        applier = TransferApplier(self._accounts, self._transfers, index, self.last_time_ns, trace)
+        recorder = Recorder(self._accounts, self._transfers, index, self.last_time_ns, [])
         outcomes: list[Outcome] = []
-        for batches, other in _runs(commands):
-            if batches:
-                outcomes += applier.apply(batches)
-            if other is not None:
-                outcomes.append(self._apply_other(other, index, trace))
-        self.digest = chained(self.digest, index, self.last_time_ns, trace)
+        for applier, group in groupby(commands, _applier_of):
+            run = list(group)
+            outcomes += applier(recorder, run) if applier else [self._apply_other(one, recorder) for one in run]
+        self.digest = chained(self.digest, index, self.last_time_ns, recorder.trace)
+        self.legs_applied += recorder.legs
         return outcomes
 
     def skip(self, index: LogIndex) -> None:
@@ -184,6 +203,15 @@ class Ledger:
                 return None
         self._supplied, self._transfers.read_back = None, NOTHING_READ
         return wanted
+
+    def _unread_by_read(self, ids: Sequence[TxId]) -> RowsWanted | None:
+        """Return what to ask for, or None if each of these rows is in memory, surely new, or supplied."""
+        filed, supplied = self.filed, self._supplied
+        if filed is None:
+            return None
+        in_doubt = filed.ids.in_doubt([tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None])
+        at_hand = supplied.ids if supplied is not None and supplied.filed is filed and not supplied.entries else ()
+        return None if set(at_hand).issuperset(in_doubt) else self._unread(filed, range(0), in_doubt)
 
     def file(self, filed: Filed) -> None:
         """The driver has written the oldest rows to history files. They leave the memory by `forget`.
@@ -218,9 +246,9 @@ class Ledger:
         else:
             transfers.index.shrink()
 
-    def balances(self, accounts: Iterable[AccountId]) -> Iterator[int | None]:
+    def balances(self, accounts: Iterable[AccountId]) -> Iterator[BalanceFound | None]:
         """Return what `read` finds for `GetBalance` of each account, or None if there is no such account."""
-        return map(self._accounts.balance, accounts)
+        return map(self._accounts.find_balance, accounts)
 
     def accounts_changed_since(self, index: LogIndex) -> set[AccountId] | None:
         """Return the accounts for which `ListChanges` has a change at this log index or later.
@@ -239,7 +267,7 @@ class Ledger:
             return self._history.prepare(query)
         if isinstance(query, ListAccounts):
             return self._past_accounts.prepare(query) if query.at_index else self._accounts.prepare_page()
-        return True
+        return not isinstance(query, SumBalances) or self._sums.prepare(query, self.applied_index)
 
     def read(self, query: Query) -> Answer | Wanted:
         """Answer from the current state, or return what is needed from history files.
@@ -248,25 +276,43 @@ class Ledger:
         """
         match query:
             case GetBalance():
-                balance = self._accounts.balance(query.account)
-                return NotFound() if balance is None else BalanceFound(balance)
+                return self._accounts.find_balance(query.account) or NotFound()
             case GetTransfer(tx_id):
-                filed = self.filed if self._transfers.index.find(tx_id) is None else None
-                if filed is not None and (wanted := self._unread(filed, range(0), filed.ids.in_doubt((tx_id,)))):
-                    return wanted
-                transfer = self._transfers.find(tx_id)
-                return NotFound() if transfer is None else TransferFound(transfer)
+                return self._read_row(tx_id)
+            case GetTransaction(tx_id):
+                return self._read_transaction(tx_id)
+            case ListCurrencies():
+                return CurrenciesFound(self._accounts.currencies.by_number)
+            case SumBalances():
+                return self._sums.take(query, self.applied_index)
             case GetAccount(account):
                 record = self._accounts.find(account)
                 return NotFound() if record is None else AccountFound(record)
-            case ListAccounts(after, limit, system, at_index):
-                if at_index:
-                    return self._past_accounts.page(query)
-                return AccountsPage(*self._accounts.page(after, limit, system=system))
+            case ListAccounts():
+                return self._past_accounts.page(query) if query.at_index else self._accounts.page(query)
             case ListTransfers() | ListChanges():
                 return self._read_page(query)
             case _:
                 assert_never(query)
+
+    def _read_row(self, tx_id: TxId) -> TransferFound | NotFound | RowsWanted:
+        if (wanted := self._unread_by_read((tx_id,))) is not None:
+            return wanted
+        transfer = self._transfers.find(tx_id)
+        return NotFound() if transfer is None else TransferFound(transfer)
+
+    def _read_transaction(self, tx_id: TxId) -> TransactionFound | NotFound | RowsWanted:
+        """Only the row with this id says which others there are, so history files may be asked twice."""
+        found = self._read_row(tx_id)
+        if not isinstance(found, TransferFound):
+            return found
+        values = found.record.optional
+        ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
+        if (wanted := self._unread_by_read(ids)) is not None:
+            return wanted
+        rows = tuple(filter(None, map(self._transfers.find, ids)))
+        assert len(rows) == len(ids), f"{len(rows)} of the {len(ids)} rows of {ids[0]} are recorded (M5)"
+        return TransactionFound(rows)
 
     def _read_page(self, query: ListTransfers | ListChanges) -> Answer | PageWanted:
         if not self._marks.fits(query):
@@ -292,7 +338,7 @@ class Ledger:
             return attrs.evolve(changes, mark=self._mark)
         return attrs.evolve(self._history.filed_page(wanted, read), mark=self._mark)
 
-    def freeze(self) -> "FrozenState":
+    def freeze(self) -> FrozenState:
         """Return the current state. It stays the same while this ledger applies further entries."""
         head = StateHead(
             applied_index=self.applied_index,
@@ -303,17 +349,19 @@ class Ledger:
             requests=self.request_count,
             entries=self._transfers.runs.count(self._transfers.first_row, self.transfer_count),
             transfers=self.transfer_count,
+            currencies=self._accounts.currencies.by_number,
         )
-        return FrozenState(head, self._accounts.balances.copy(), self._accounts, self._openings, self._transfers)
+        balances, settings = self._accounts.balances.copy(), self._accounts.settings.copy()
+        return FrozenState(head, balances, settings, self._accounts, self._openings, self._transfers)
 
-    def _apply_other(self, command: Command, index: LogIndex, trace: list[bytes]) -> Outcome:
+    def _apply_other(self, command: Command, recorder: Recorder) -> Outcome:
         match command:
             case CreateAccount():
                 return self._openings.decide(
-                    command, index, self.last_time_ns, trace, self._transfers.read_back.requests
+                    command, recorder.index, recorder.time_ns, recorder.trace, self._transfers.read_back.requests
                 )
-            case SubmitTransfers() | Unreadable():
-                trace.append(b"malformed")
+            case SubmitTransfers() | SubmitTransactions() | Unreadable():
+                recorder.trace.append(b"malformed")
                 return Malformed()
             case _:
                 assert_never(command)
@@ -343,110 +391,23 @@ def _in_doubt(filed: Filed, commands: Sequence[Command]) -> tuple[Sequence[str],
 
 
 def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the ids of all transfers in the commands and of those that they reverse, and the request ids
-    of openings.
-    """
+    """Return the ids of all rows in the commands and of those that they reverse, and the request ids of openings."""
     if len(commands) == 1 and isinstance(commands[0], SubmitTransfers) and "reverses" not in commands[0].optional:
         return commands[0].tx_ids, ()
     batches = [command for command in commands if isinstance(command, SubmitTransfers)]
     ids: list[str] = list(chain.from_iterable([batch.tx_ids for batch in batches]))
     ids += filter(None, chain.from_iterable([batch.optional.get("reverses", ()) for batch in batches]))
+    for command in commands:
+        for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
+            ids += transaction.row_ids
+            ids += [leg.values["reverses"] for leg in transaction.legs if "reverses" in leg.values]
     return ids, [one.request_id for one in commands if isinstance(one, CreateAccount) and one.request_id]
 
 
-def _runs(commands: Sequence[Command]) -> Iterator[tuple[list[SubmitTransfers], Command | None]]:
-    """Yield runs of consecutive batches, each with the other command that follows it, or with None at the end.
-
-    A batch with columns of unequal lengths counts as another command.
-    """
-    batches: list[SubmitTransfers] = []
-    for command in commands:
-        if isinstance(command, SubmitTransfers) and command.has_equal_columns:
-            batches.append(command)
-        else:
-            yield batches, command
-            batches = []
-    yield batches, None
-
-
-@attrs.frozen(eq=False)
-class FrozenState:
-    """The state at one log index, which stays the same while the ledger applies further entries.
-
-    Only the balances are copied. All other columns only grow, so they are shared, and only the rows that `head` counts
-    may be read. The cost does not depend on the number of transfers.
-
-    Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
-    whole files. So the ledger must not forget rows meanwhile.
-
-    Limits: the copy takes 2 ms for 100,000 accounts and 20 ms for a million. While a frozen state exists, an account
-    takes 8 bytes more, and 32 more if its balance has changed since.
-    """
-
-    head: StateHead
-    _balances: list[int]
-    _accounts: Accounts
-    _openings: Openings
-    _transfers: Transfers
-
-    @property
-    def first_row(self) -> int:
-        """The first transfer that is in memory. Those before it are in `files`."""
-        return self._transfers.first_row
-
-    @property
-    def later_rows(self) -> int:
-        """How many transfers and requests the ledger has recorded since."""
-        return len(self._transfers) - self.head.transfers + len(self._openings) - self.head.requests
-
-    @property
-    def first_request(self) -> int:
-        """The first request that is in memory."""
-        return self._openings.first_row
-
-    @property
-    def filed(self) -> Filed | None:
-        """What is in history files already."""
-        return self._transfers.filed
-
-    def request_rows(self, begin: int, end: int) -> RequestRows:
-        """Return these requests, for a history file."""
-        return self._openings.rows(begin, end)
-
-    def transfer_rows(self, begin: int, end: int) -> TransferRows:
-        """Return these rows, for a history file."""
-        return self._transfers.rows(begin, end)
-
-    def entry_rows(self, begin: int, end: int) -> EntryRows:
-        """Return the runs of these rows. The first one begins with row `begin`."""
-        return self._transfers.runs.rows(begin, end, end - begin)[0]
-
-    def first_balance(self, number: int) -> int:
-        """Return what an account held before `first_row`, or its opening balance if it was opened later."""
-        [opening] = self._accounts.initial_balances(number, number + 1)
-        return opening + self._transfers.change_before(number)
-
-    def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
-        """Yield the head and the blocks of `state_blocks`. Making one block takes 0.1 ms or less.
-
-        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
-        blocks. Each call begins with the head again.
-        """
-        begin, end = 0 if filed is None else filed.rows, self.head.transfers
-        runs = self._transfers.runs
-        row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
-        yield attrs.evolve(self.head, entries=runs.count(row, end))
-        for first, behind in _cuts(0, self.head.accounts):
-            yield self._accounts.rows(first, behind, self._balances)
-        for first, behind in _cuts(0 if filed is None else filed.requests, self.head.requests):
-            yield self._openings.rows(first, behind)
-        while row < end:
-            entries, row = runs.rows(row, end, ROWS_MAX)
-            yield entries
-        for first, behind in _cuts(begin, end):
-            yield self._transfers.rows(first, behind)
-
-
-def _cuts(begin: int, end: int) -> Iterator[tuple[int, int]]:
-    for first in range(begin, end, ROWS_MAX):
-        yield first, min(first + ROWS_MAX, end)
+def _applier_of(command: Command) -> Callable[[Recorder, list[Any]], Sequence[Outcome]] | None:
+    """Return what applies a run of such commands together, or None for an opening and for a malformed command."""
+    if isinstance(command, SubmitTransfers):
+        return apply_transfers if command.has_equal_columns else None
+    if isinstance(command, SubmitTransactions):
+        return apply_transactions if transactions_well_formed(command) else None
+    return None

@@ -6,7 +6,7 @@ and the ledger then forgets them. Where it may need them again, `Ledger.apply` a
 instead of an answer, and have changed nothing. The driver reads it and passes it in.
 
 Files know accounts by number. So in a `FiledTransfer` the ids of source and target are empty, and the ledger fills them
-in, except for COMMITTED_INVALID_ACCOUNT, where the file has both ids.
+in (`Transfers.complete`), except in a refused row that lacks a number, where the file has both ids.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

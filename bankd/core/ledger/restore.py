@@ -14,12 +14,12 @@ may have any number of rows except 0. Memory is allocated for rows that arrive, 
 
 Adding a block of ROWS_MAX takes about 1 ms, or 10 ms when a dict grows.
 
-Invariant: the kinds of rows come in the order of `state_blocks`, and never more rows than the head announces.
+Invariant: the kinds of rows come in the order of `state.blocks`, and never more rows than the head announces.
 """
 
 from array import array
+from collections import Counter
 from collections.abc import Sized
-from operator import add
 
 import attrs
 
@@ -46,8 +46,9 @@ from bankd.core.ledger.state.blocks import (
     StateInvalid,
     TransferRows,
 )
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import BALANCE_MAX
+from bankd.types import BALANCE_MAX, BALANCE_MIN
 
 
 @attrs.define(eq=False)
@@ -61,7 +62,7 @@ class LedgerBuilder:
     _accounts: Accounts = attrs.field(init=False, factory=Accounts)
     _transfers: Transfers = attrs.field(init=False)
     _openings: Openings = attrs.field(init=False)
-    _balances_sum: int = attrs.field(init=False, default=0)
+    _sums: Counter[int] = attrs.field(init=False, factory=Counter)  # of the balances, by currency
     _openings_sum: int = attrs.field(init=False, default=0)
     _last_opened: Moment = attrs.field(init=False, default=NO_MOMENT)
     _last_request_index: int = attrs.field(init=False, default=0)
@@ -69,7 +70,7 @@ class LedgerBuilder:
     _last_entry: Moment = attrs.field(init=False, default=NO_MOMENT)
 
     def __attrs_post_init__(self) -> None:
-        self._transfers = Transfers(self._accounts.ids, self._filed)
+        self._transfers = Transfers(self._accounts, self._filed)
         self._openings = Openings(self._accounts, 0 if self._filed is None else self._filed.requests)
 
     def add(self, block: Block) -> None:
@@ -109,7 +110,7 @@ class LedgerBuilder:
         missing = {kind.__name__: rows for kind, rows in self._missing.items() if rows}
         require(not missing, f"rows that are missing: {missing}")
         require(self._openings_sum + head.opening_balance == 0, "@opening did not pay the opening balances")  # K7
-        require(self._balances_sum + head.opening_balance == 0, "the balances do not add up to 0")  # M1
+        require(not any(self._sums.values()), "the balances do not add up to 0")  # M1
         if self._filed is not None:
             self._derive_first_balances()
         return Ledger(
@@ -144,13 +145,18 @@ class LedgerBuilder:
             EntryRows: head.entries,
             TransferRows: head.transfers - filed_rows,
         }
-        self._accounts.balances[OPENING_NUMBER] = head.opening_balance
+        self._accounts.balances[OPENING_NUMBER] = self._sums[DEFAULT_NUMBER] = head.opening_balance
+        self._accounts.currencies.replace(head.currencies)
 
     def _add_accounts(self, rows: AccountRows, head: StateHead) -> None:
         verify_accounts(rows, head, self._last_opened)
         require(self._accounts.extend(rows), "an account id twice")
         self._last_opened = (rows.created_indexes[-1], rows.created_times[-1])
-        self._balances_sum += sum(rows.balances)
+        if rows.settings is None:
+            self._sums[DEFAULT_NUMBER] += sum(rows.balances)
+        else:
+            for currency, balance in zip(rows.settings.currencies, rows.balances, strict=True):
+                self._sums[currency] += balance
         self._openings_sum += sum(rows.initial_balances)
 
     def _add_requests(self, rows: RequestRows, head: StateHead) -> None:
@@ -159,14 +165,14 @@ class LedgerBuilder:
         self._last_request_index = rows.indexes[-1]
 
     def _derive_first_balances(self) -> None:
-        """Derive from balances and rows in memory what the rows in history files have added to each balance."""
-        opened_with = self._accounts.initial_balances(0)
-        gains = [now - at_first for now, at_first in zip(self._accounts.balances, opened_with, strict=True)]
-        gains[OPENING_NUMBER] = 0  # no transfer names it
-        self._transfers.undo(gains)
-        balances = map(add, gains, opened_with)
-        require(all(0 <= balance <= BALANCE_MAX for balance in balances), "transfers that do not lead to the balances")
-        self._transfers.changes = array("q", gains)
+        """Derive from balances and rows in memory what each account held after the rows in history files."""
+        balances = self._accounts.balances.copy()
+        balances[OPENING_NUMBER] = 0  # no transfer names it
+        self._transfers.undo(balances)
+        require(
+            min(balances) >= BALANCE_MIN and max(balances) <= BALANCE_MAX, "transfers that do not lead to the balances"
+        )
+        self._transfers.first_balances = array("q", balances)
 
     def _add_entries(self, rows: EntryRows, head: StateHead) -> None:
         verify_entries(rows, head, self._last_first_row, self._last_entry, self._transfers.first_row)

@@ -1,47 +1,39 @@
-"""How much the reversals of a batch may return (K20).
+"""How much the reversals among new rows may return (K20).
 
-Each depends on the rows before it: they may hold its original, or other reversals of it. So what is left of an original
-is looked up once, and then followed row by row. A batch takes the same time whatever its reversals name.
+Each depends on the rows before it, which are not recorded yet: they may hold its original, or other reversals of it. So
+what is left of an original is looked up once, and then followed row by row. An entry takes the same time whatever its
+reversals name.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable
 
 import attrs
 
 from bankd.core.ledger.state.transfers import Original, Transfers
-from bankd.types import TransferStatus, TxId
+from bankd.types import TxId
 
 
 @attrs.define(eq=False)
-class BatchReversals:
-    """The columns are those of new rows, whose ids were just added to the index.
+class Reversals:
+    """The ids of the new rows must be in the index already.
 
-    The rows must be asked for in order.
+    `_new_original` returns the new row at a place, or None if that is not decided yet, or cannot be reversed.
     """
 
     _transfers: Transfers
-    _sources: Sequence[int]
-    _targets: Sequence[int]
-    _amounts: Sequence[int]
-    reverses: Sequence[str]
-    _originals: dict[int, Original | None] = attrs.field(factory=dict)  # by their rows; None: it cannot be reversed
+    _new_original: Callable[[int], Original | None]
+    _originals: dict[TxId, Original] = attrs.field(init=False, factory=dict)
 
-    def original(self, row: int, statuses: bytearray) -> Original | None:
-        """Return what a row reverses, or None if that cannot be reversed.
+    def original(self, tx_id: TxId) -> Original | None:
+        """Return the transfer with this id, or None if there is none that can be reversed."""
+        original = self._originals.get(tx_id)
+        if original is None and (row := self._transfers.find_row(tx_id)) is not None:
+            place = row - len(self._transfers)
+            original = self._transfers.original(row) if place < 0 else self._new_original(place)
+            if original is not None:
+                self._originals[tx_id] = original
+        return original
 
-        `statuses` has those of all rows before it.
-        """
-        recorded = len(self._transfers)
-        first = self._transfers.find_row(TxId(self.reverses[row]))
-        if first is None or first >= recorded + row:
-            return None
-        if first not in self._originals:
-            own = first - recorded
-            self._originals[first] = self._transfers.original(first) if own < 0 else self._own(own, statuses)
-        return self._originals[first]
-
-    def _own(self, row: int, statuses: bytearray) -> Original | None:
-        """Return an original that is in the same batch."""
-        if statuses[row] != TransferStatus.COMMITTED_OK or self.reverses[row]:
-            return None
-        return Original(self._sources[row], self._targets[row], self._amounts[row])
+    def forget(self, tx_id: TxId) -> None:
+        """A new row that had taken effect was undone with its transaction."""
+        self._originals.pop(tx_id, None)

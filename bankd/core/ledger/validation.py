@@ -17,14 +17,26 @@ K19: an optional text follows the same rules, with the limit of its column. An e
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date
 from operator import eq
 from typing import Any, Final
 
-from bankd.core.columns import BY_NAME, OPTIONAL, Column, Kind
+from bankd.core.columns import OPTIONAL, STORED, Column, Kind
+from bankd.core.labels import labels_fit, pack_labels, unpack_labels
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import Code, Refusal
-from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ID_BYTES_MAX
+from bankd.types import (
+    BALANCE_MAX,
+    BALANCE_MIN,
+    BATCH_TRANSFERS_MAX,
+    CURRENCY_BYTES_MAX,
+    ID_BYTES_MAX,
+    LABELS_BYTES_MAX,
+    LABELS_MAX,
+    AccountState,
+    LegKind,
+)
 
 # The reasons of refusals, which programs compare. Each optional column has one more, such as MEMO_INVALID.
 ACCOUNT_ID_INVALID: Final = "ACCOUNT_ID_INVALID"
@@ -47,6 +59,8 @@ _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 # U+0080-009F in UTF-8, where 0xC2 is always the first byte of a character.
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
+_CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
+_DATE: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
 # A time of our days in seconds, milliseconds or microseconds is in this range. As nanoseconds it is a moment of 1970.
@@ -70,10 +84,10 @@ def validate_transfers(command: SubmitTransfers, *, first_row: int = 0) -> Refus
     first row in the caller's own count.
     """
     if not command.has_equal_columns:
-        return _refuse(COLUMNS_UNEQUAL, "the columns of a batch must have equal lengths")
+        return refuse(COLUMNS_UNEQUAL, "the columns of a batch must have equal lengths")
     rows = len(command.tx_ids)  # faster than `len(command)`
     if rows == 0:
-        return _refuse(BATCH_EMPTY, "a batch must have at least one transfer")
+        return refuse(BATCH_EMPTY, "a batch must have at least one transfer")
     if (refusal := validate_row_count(rows)) is not None:
         return refusal
     if rows_well_formed(command):
@@ -86,27 +100,27 @@ def validate_row_count(rows: int) -> Refusal | None:
     if rows <= BATCH_TRANSFERS_MAX:
         return None
     message = f"a batch has at most {BATCH_TRANSFERS_MAX} transfers, not {rows}"
-    return _refuse(BATCH_TOO_LARGE, message, limit=str(BATCH_TRANSFERS_MAX))
+    return refuse(BATCH_TOO_LARGE, message, limit=str(BATCH_TRANSFERS_MAX))
 
 
 def validate_account_id(account: str, *, system_allowed: bool) -> Refusal | None:
     """Return why this account id is refused (K5), or None. Only reads may name a system account."""
     if not ids_well_formed((account,)):
-        return _refuse(ACCOUNT_ID_INVALID, f"account id {_quoted(account)} {_ID_SHAPE}", account=account)
+        return refuse(ACCOUNT_ID_INVALID, f"account id {_quoted(account)} {_ID_SHAPE}", account=account)
     if not system_allowed and account.startswith(SYSTEM_PREFIX):
         message = (
             f"account {_quoted(account)} belongs to the system: ids that begin with {SYSTEM_PREFIX} can only be read"
         )
-        return _refuse(SYSTEM_ACCOUNT, message, account=account)
+        return refuse(SYSTEM_ACCOUNT, message, account=account)
     return None
 
 
 def validate_tx_id(tx_id: str) -> Refusal | None:
     """Return why this transfer id is refused (K4, K5), or None."""
     if not tx_id:
-        return _refuse(CLIENT_TX_ID_MISSING, "client_tx_id is missing: without it a retry could pay twice")
+        return refuse(CLIENT_TX_ID_MISSING, "client_tx_id is missing: without it a retry could pay twice")
     if not ids_well_formed((tx_id,)):
-        return _refuse(CLIENT_TX_ID_INVALID, f"client_tx_id {_quoted(tx_id)} {_ID_SHAPE}", client_tx_id=tx_id)
+        return refuse(CLIENT_TX_ID_INVALID, f"client_tx_id {_quoted(tx_id)} {_ID_SHAPE}", client_tx_id=tx_id)
     return None
 
 
@@ -116,9 +130,12 @@ def validate_value(column: Column, value: Any) -> Refusal | None:
         return None
     if column.kind is Kind.NUMBER:
         fault = f"must be 0 to {column.limit}"
+    elif column.kind in _SHAPES:
+        shown = "" if column.kind.is_number or column.kind is Kind.LABELS else f"{_quoted(value)} "
+        fault = f"{shown}must be {_SHAPES[column.kind][1]}"
     else:
         fault = f"{_quoted(value)} must be at most {column.limit} bytes of UTF-8 without control characters"
-    return _refuse(f"{column.name.upper()}_INVALID", f"{column.name} {fault}", limit=str(column.limit))
+    return refuse(f"{column.name.upper()}_INVALID", f"{column.name} {fault}", limit=str(column.limit))
 
 
 def validate_time(field: str, time_ns: int) -> Refusal | None:
@@ -132,7 +149,7 @@ def validate_time(field: str, time_ns: int) -> Refusal | None:
         f"{field} is {time_ns}, which as nanoseconds is a moment in 1970 "
         "(multiply seconds by 1000000000, milliseconds by 1000000, and microseconds by 1000)"
     )
-    return _refuse(TIME_NOT_NANOSECONDS, message, field=field)
+    return refuse(TIME_NOT_NANOSECONDS, message, field=field)
 
 
 def rows_well_formed(command: SubmitTransfers) -> bool:
@@ -146,7 +163,7 @@ def rows_well_formed(command: SubmitTransfers) -> bool:
         and True not in map(eq, command.sources, command.targets)
         and ids_well_formed([*command.tx_ids, *accounts])
         and not _names_system_account(accounts)
-        and (not optional or all(values_well_formed(BY_NAME[name], optional[name]) for name in optional))
+        and (not optional or all(values_well_formed(STORED[name], optional[name]) for name in optional))
     )
 
 
@@ -164,7 +181,48 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
     """Whether these values, of which there is at least one, are valid in an optional column."""
     if column.kind is Kind.NUMBER:
         return bool(0 <= min(values) <= max(values) <= column.limit)
+    if column.kind in _SHAPES:
+        is_valid, _ = _SHAPES[column.kind]
+        return all(value == "" or is_valid(value) for value in set(values))
     return texts_well_formed(values, column.limit)
+
+
+def _is_date(text: str) -> bool:
+    found = _DATE.fullmatch(text)
+    try:
+        return found is not None and bool(date(*map(int, found.groups())))
+    except ValueError:
+        return False
+
+
+def _are_labels(packed: str) -> bool:
+    if not labels_fit(packed):
+        return False
+    labels = unpack_labels(packed)
+    return (
+        all(key and "=" not in key for key in labels)
+        and texts_well_formed([*labels, *labels.values()], LABELS_BYTES_MAX)
+        and pack_labels(labels) == packed
+    )
+
+
+# For the other kinds of columns: the test of one value, and what a refusal says that it must be.
+_SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
+    Kind.SIGNED: (lambda number: BALANCE_MIN <= number <= BALANCE_MAX, f"{BALANCE_MIN} to {BALANCE_MAX}"),
+    Kind.FLAG: (lambda flag: flag == 1, "true, or left out"),
+    Kind.CODE: (
+        _CODE.fullmatch,
+        f"2 to {CURRENCY_BYTES_MAX} capital letters and digits, the first a letter, as in EUR",
+    ),
+    Kind.DATE: (_is_date, "a day, as in 2026-11-30"),
+    Kind.LABELS: (
+        _are_labels,
+        f"at most {LABELS_MAX} pairs and {LABELS_BYTES_MAX} bytes of UTF-8 without control characters, "
+        "with keys that are not empty and have no =",
+    ),
+    Kind.STATE: (frozenset(AccountState).__contains__, f"one of {', '.join(AccountState)}"),
+    Kind.ROW_KIND: (frozenset(LegKind).__contains__, f"one of {', '.join(LegKind)}"),
+}
 
 
 def texts_well_formed(texts: Sequence[str], bytes_max: int) -> bool:
@@ -183,6 +241,11 @@ def texts_well_formed(texts: Sequence[str], bytes_max: int) -> bool:
     return _CONTROL_PAIR.search(raw) is None and max([len(text.encode()) for text in texts]) <= bytes_max
 
 
+def are_customers(accounts: Sequence[str]) -> bool:
+    """Whether all these ids are valid (K5), and none is that of a system account."""
+    return ids_well_formed(accounts) and not _names_system_account(accounts)
+
+
 def _names_system_account(accounts: Sequence[str]) -> bool:
     return SYSTEM_PREFIX in "".join(accounts) and any(account.startswith(SYSTEM_PREFIX) for account in accounts)
 
@@ -193,49 +256,50 @@ def _refuse_row(command: SubmitTransfers, row: int, first_row: int) -> Refusal:
         validate_tx_id(tx_id)
         or validate_account_id(source, system_allowed=False)
         or validate_account_id(target, system_allowed=False)
-        or _validate_amount(amount)
-        or _validate_pair(source, target)
+        or validate_amount(amount)
+        or validate_pair(source, target)
         or next(filter(None, [validate_value(one, optional.get(one.name, one.empty)) for one in OPTIONAL]), None)
     )
     assert refusal is not None, f"row {row} is malformed, but no rule refuses it"
     number = first_row + row
-    ids = {"row": str(number), "client_tx_id": _cut(tx_id), "from": _cut(source), "to": _cut(target)}
+    ids = {"row": str(number), "client_tx_id": cut_id(tx_id), "from": cut_id(source), "to": cut_id(target)}
     place = f"row {number}: " if number > 0 or len(command) > 1 else ""
     return Refusal(refusal.code, refusal.reason, place + refusal.message, metadata={**refusal.metadata, **ids})
 
 
-def _validate_amount(amount: int) -> Refusal | None:
+def validate_amount(amount: int) -> Refusal | None:
     if amount < 1:
-        return _refuse(AMOUNT_NOT_POSITIVE, "amount must be 1 or more minor units")
+        return refuse(AMOUNT_NOT_POSITIVE, "amount must be 1 or more minor units")
     if amount > BALANCE_MAX:
-        return _refuse(AMOUNT_OUT_OF_RANGE, f"amount must be at most {BALANCE_MAX}", limit=str(BALANCE_MAX))
+        return refuse(AMOUNT_OUT_OF_RANGE, f"amount must be at most {BALANCE_MAX}", limit=str(BALANCE_MAX))
     return None
 
 
-def _validate_pair(source: str, target: str) -> Refusal | None:
+def validate_pair(source: str, target: str) -> Refusal | None:
     if source == target:
-        return _refuse(SAME_ACCOUNT, f"a transfer needs two different accounts, and both are {_quoted(source)}")
+        return refuse(SAME_ACCOUNT, f"a transfer needs two different accounts, and both are {_quoted(source)}")
     return None
 
 
 def _validate_initial_balance(command: CreateAccount) -> Refusal | None:
     if command.initial_balance < 0:
         message = "initial_balance must be 0 or more minor units"
-        return _refuse(NEGATIVE_INITIAL_BALANCE, message, account=command.account)
+        return refuse(NEGATIVE_INITIAL_BALANCE, message, account=command.account)
     if command.initial_balance > BALANCE_MAX:
         message = f"initial_balance must be at most {BALANCE_MAX}"
-        return _refuse(AMOUNT_OUT_OF_RANGE, message, account=command.account, limit=str(BALANCE_MAX))
+        return refuse(AMOUNT_OUT_OF_RANGE, message, account=command.account, limit=str(BALANCE_MAX))
     return None
 
 
 def _validate_request_id(request_id: str | None) -> Refusal | None:
     if request_id is not None and not ids_well_formed((request_id,)):
-        return _refuse(REQUEST_ID_INVALID, f"request_id {_quoted(request_id)} {_ID_SHAPE}", request_id=request_id)
+        return refuse(REQUEST_ID_INVALID, f"request_id {_quoted(request_id)} {_ID_SHAPE}", request_id=request_id)
     return None
 
 
-def _refuse(reason: str, message: str, **ids: str) -> Refusal:
-    return Refusal(Code.INVALID_ARGUMENT, reason, message, metadata={name: _cut(id_) for name, id_ in ids.items()})
+def refuse(reason: str, message: str, **ids: str) -> Refusal:
+    """Return the refusal of an invalid request. `ids` become its metadata."""
+    return Refusal(Code.INVALID_ARGUMENT, reason, message, metadata={name: cut_id(id_) for name, id_ in ids.items()})
 
 
 def _quoted(faulty: str) -> str:
@@ -244,6 +308,6 @@ def _quoted(faulty: str) -> str:
     return shown if len(faulty) <= _SHOWN_CHARS_MAX else f"{shown}... ({len(faulty)} characters)"
 
 
-def _cut(id_: str) -> str:
+def cut_id(id_: str) -> str:
     """Return an id for the metadata: of limited length, and valid UTF-8."""
     return id_[:ID_BYTES_MAX].encode(errors="replace").decode()

@@ -162,7 +162,7 @@ class Applier:
           UnknownEntryVersion: this program cannot read the cluster version of the first entry in the backlog.
         """
         way_per_entry, way_per_byte = self._policy.commands_bytes, self._policy.entries
-        reversals_before = self.ledger.reversal_count
+        reversals_before, legs_before = self.ledger.reversal_count, self.ledger.legs_applied
         while self.backlog and budget_ns > 0 and self.distance_left > 0:
             entry = self.backlog[0]
             size = commands = 0
@@ -184,9 +184,9 @@ class Applier:
             ledger, (entries, transfers, requests) = self.ledger, self._marks
             if entry.index >= entries or ledger.transfer_count >= transfers or ledger.request_count >= requests:
                 self._pass_mark()
-            reversals = self.ledger.reversal_count
-            budget_ns -= applying_ns(size, commands, reversals - reversals_before)
-            reversals_before = reversals
+            reversals, legs = ledger.reversal_count, ledger.legs_applied
+            budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
+            reversals_before, legs_before = reversals, legs
             if self._rows_supplied:
                 budget_ns -= FILED_ROW_NS * self._rows_supplied
                 self._rows_supplied = 0

@@ -10,7 +10,7 @@ Limits: one entry, one page and one digest report are never split. The largest e
 
 from typing import Final
 
-from bankd.core.ledger.queries import AccountsPage, ChangesPage, TransfersPage
+from bankd.core.ledger.queries import AccountsPage, ChangesPage, SumsFound, TransactionFound, TransfersPage
 from bankd.core.ledger.state.sorted_ids import RUN_IDS_MAX
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.status import DigestReport
@@ -23,6 +23,7 @@ COMMAND_NS: Final = 4_000
 FILED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # more than another transfer: the original and its earlier reversals are looked up
+LEG_NS: Final = 15_000  # a leg of a transaction is decoded, checked and decided on its own
 
 READ_NS: Final = 5_000
 PAGE_ACCOUNT_NS: Final = 5_500  # found among a million, and written into the response by the node
@@ -33,9 +34,9 @@ PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
 DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
 
-def applying_ns(body_bytes: int, commands: int, reversals: int) -> int:
+def applying_ns(body_bytes: int, commands: int, reversals: int, legs: int = 0) -> int:
     """Return the time to apply one entry."""
-    return ENTRY_NS + COMMAND_NS * commands + BYTE_NS * body_bytes + REVERSAL_NS * reversals
+    return ENTRY_NS + COMMAND_NS * commands + BYTE_NS * body_bytes + REVERSAL_NS * reversals + LEG_NS * legs
 
 
 def answering_ns(result: Result, account_count: int) -> int:
@@ -50,4 +51,6 @@ def answering_ns(result: Result, account_count: int) -> int:
         return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_ROW_NS * page.rows_read
     if isinstance(page, ChangesPage):
         return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
-    return READ_NS
+    if isinstance(page, TransactionFound):
+        return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
+    return READ_NS + (PREPARE_NS if isinstance(page, SumsFound) else 0)  # the last step of a sum comes with its answer

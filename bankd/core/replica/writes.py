@@ -14,10 +14,10 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import Command, CreateAccount
+from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.events import ReplyTo, WriteCall
-from bankd.types import LogIndex, Term, TimeNs
+from bankd.types import BATCH_LEGS_MAX, LogIndex, Term, TimeNs
 
 ENTRY_BYTES_MAX: Final = 1024 * 1024  # as much as one AppendRequest; a larger batch becomes several entries
 
@@ -120,15 +120,19 @@ class Writes:
 def split_into_entries(calls: Sequence[WriteCall], bytes_max: int) -> Iterator[Sequence[WriteCall]]:
     """Split calls into batches of at most `bytes_max` raw bytes. A larger call is a batch of its own.
 
+    A batch has at most as many legs as one call may have, because legs are small but take long to apply.
+
     An opening that follows a transfer begins a new batch, because the list of changes has the openings of an entry
     first (K21).
     """
-    start = size = 0
+    start = size = legs = 0
     for at, call in enumerate(calls):
         opens_late = isinstance(call.command, CreateAccount) and not isinstance(calls[at - 1].command, CreateAccount)
-        if size and (opens_late or size + len(call.raw) > bytes_max):
+        own_legs = call.command.leg_count if isinstance(call.command, SubmitTransactions) else 0
+        if size and (opens_late or size + len(call.raw) > bytes_max or legs + own_legs > BATCH_LEGS_MAX):
             yield calls[start:at]
-            start, size = at, 0
+            start, size, legs = at, 0, 0
         size += len(call.raw)
+        legs += own_legs
     if start < len(calls):
         yield calls[start:] if start else calls

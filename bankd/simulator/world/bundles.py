@@ -10,7 +10,6 @@ from functools import partial
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.bundles import SHARED_READ, join_transfers, split_outcome, split_refusal
 from bankd.core.ledger.commands import TransfersDone
-from bankd.core.ledger.queries import BalanceFound
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.errors import Refusal
@@ -68,4 +67,4 @@ def _outcomes(calls: int, done: Result) -> Parts:
 def _balances(replica: Replica, accounts: Sequence[AccountId], _shared: Result) -> Parts:
     """This runs in the turn that answers the shared read, so it reads the same state."""
     index, balances = replica.ledger.applied_index, replica.ledger.balances(accounts)
-    return [None if balance is None else ReadDone(BalanceFound(balance), index) for balance in balances]
+    return [None if balance is None else ReadDone(balance, index) for balance in balances]

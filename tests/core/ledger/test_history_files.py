@@ -27,7 +27,7 @@ def small(monkeypatch):
     monkeypatch.setattr(core, "FORGET_ROWS", 3)
     monkeypatch.setattr(transfers, "REVERSALS_MAX", 3)
     monkeypatch.setattr(history, "ROWS_READ_MAX", 5)
-    monkeypatch.setattr(history, "TEXTS_READ_MAX", 5)
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 5)
     monkeypatch.setattr(account_index, "STEP_ROWS", 8)
     monkeypatch.setattr(account_index, "BALANCE_EVERY", 4)
 

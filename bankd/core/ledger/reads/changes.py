@@ -2,13 +2,13 @@
 
 A position is a log index and a place in that entry (`ChangePosition`). It follows from the log alone, so it means the
 same on every node, after a restart, a snapshot and an upgrade. The changes after a position stay the same, and new ones
-come only at the end.
+come only at the end. Places count the rows of all kinds, also those that a page leaves out (K35).
 
 Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from
 memory, or their transfers all from files.
 
-In an entry the openings come first. Leaders write no other entries (replica/writes.py). Those of earlier programs did,
-and the ledger does not record whether a transfer of the same entry was decided before them.
+In an entry the openings come first, although a transaction may open an account after other rows of its entry. The
+ledger does not record that order.
 """
 
 from itertools import chain, repeat
@@ -29,7 +29,6 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, History
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
-from bankd.core.ledger.state.read_back import named
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import AccountId, LogIndex
 
@@ -54,7 +53,7 @@ class Changes:
         limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
         if self._is_filed(query.after):
             position = Position(applied_index, len(self._transfers), 0)
-            transfers_wanted = ListTransfers(query.account, limit=limit, position=position)
+            transfers_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
             openings_before = self._openings_at(query.after.index)
             end = self._transfers.first_row
             return PageWanted(
@@ -63,15 +62,16 @@ class Changes:
         first_number, first_row = self._behind(query.after)
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
         position = Position(applied_index, len(self._transfers), first_row)
-        transfers = self._history.page(ListTransfers(query.account, limit=limit, position=position), applied_index)
+        rows_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
+        transfers = self._history.page(rows_wanted, applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
-        # A page of transfers is full unless it is the last. So no opening gets onto this page that transfers of the
-        # next one precede.
         found = [self._opening(opened, number) for opened in openings if opened >= first_number]
         found = sorted([*found, *self._decided(transfers)], key=attrgetter("position"))
-        if len(found) > limit or transfers.next is not None:
-            return ChangesPage(tuple(found[:limit]), found[:limit][-1].position, more=True)
-        return ChangesPage(tuple(found), latest, more=False)
+        behind = latest if transfers.next is None else self._position_behind(transfers.next.row - 1)
+        found = [change for change in found if change.position <= behind]  # unread rows may precede later ones
+        if len(found) > limit:
+            return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
+        return ChangesPage(tuple(found), behind, more=transfers.next is not None)
 
     def filed_page(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
@@ -85,7 +85,7 @@ class Changes:
         found = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
         balances = read.balances or repeat(None)
         for transfer, place, balance in zip(read.transfers, read.places, balances, strict=False):
-            record = named(transfer, self._accounts.ids)
+            record = self._transfers.complete(transfer)
             place += self._openings_at(record.index) + 1
             found.append(Change(ChangePosition(record.index, place), record, balance))
         found.sort(key=attrgetter("position"))
@@ -143,9 +143,9 @@ class Changes:
         return Change(ChangePosition(account.created_index, place), account, balance)
 
     def _decided(self, page: TransfersPage) -> list[Change]:
-        changes = []
-        for record, row, balance in zip(page.records, page.rows, page.balances or repeat(None), strict=False):
-            index = record.index
-            place = self._openings_at(index) + row - self._first_row_behind(index - 1) + 1
-            changes.append(Change(ChangePosition(index, place), record, balance))
-        return changes
+        rows = zip(page.rows, page.records, page.balances or repeat(None), strict=False)
+        return [Change(self._position_behind(row), record, balance) for row, record, balance in rows]
+
+    def _position_behind(self, row: int) -> ChangePosition:
+        index, _ = self._transfers.runs.moment(row)
+        return ChangePosition(index, self._openings_at(index) + row - self._first_row_behind(index - 1) + 1)

@@ -11,6 +11,7 @@ never from both. So it may be short, and the next one begins with the first row 
 """
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import count, islice
 from typing import Final
 
@@ -18,15 +19,15 @@ import attrs
 
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import ListChanges, ListTransfers, NotFound, Position, TransfersPage
+from bankd.core.ledger.reads.conditions import reasons_of, tests_values, values_match
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
-from bankd.core.ledger.state.read_back import named
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
 PAGE_RECORDS_MAX: Final = 1000
 ROWS_READ_MAX: Final = 100_000  # for one page
-TEXTS_READ_MAX: Final = 5_000  # the same if texts are compared, which takes twenty times as long
+VALUES_READ_MAX: Final = 5_000  # the same if optional columns are compared, which takes twenty times as long
 
 
 @attrs.define(eq=False)
@@ -94,7 +95,7 @@ class History:
         if next_row is None and not query.newest_first and self._bounds(query, query.position)[1] > wanted.end:
             next_row = wanted.end
         return TransfersPage(
-            records=tuple([named(transfer, self._accounts.ids) for transfer in read.transfers]),
+            records=tuple([self._transfers.complete(transfer) for transfer in read.transfers]),
             next=None if next_row is None else attrs.evolve(query.position, row=next_row),
             balances=read.balances,
             balance=read.balance if wanted.wants_balance else None,
@@ -129,10 +130,11 @@ class History:
         """Return the rows of the page in their order, where the next one begins (None:
         there is none), and how many rows were read.
 
-        A row whose texts were compared counts as many, because it takes as long.
+        A row whose values were compared counts as many, because it takes as long.
         """
         limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-        reads_max = TEXTS_READ_MAX if query.text else ROWS_READ_MAX if query.statuses else limit
+        by_values = tests_values(query, self._transfers.columns)
+        reads_max = VALUES_READ_MAX if by_values else ROWS_READ_MAX if query.statuses else limit
         rows: Sequence[int]
         if number is not None:
             rows = self._index.rows_between(number, begin, end, reads_max + 1, newest_first=query.newest_first)
@@ -142,8 +144,8 @@ class History:
             rows = range(begin, end)[: reads_max + 1]
         reads = count()
         read = (row for row, _read in zip(rows[:reads_max], reads, strict=False))
-        found = list(islice(self._matching(query, read), limit + 1))
-        rows_read = next(reads) * (ROWS_READ_MAX // TEXTS_READ_MAX if query.text else 1)
+        found = list(islice(self._matching(query, read, by_values=by_values), limit + 1))
+        rows_read = next(reads) * (ROWS_READ_MAX // VALUES_READ_MAX if by_values else 1)
         if len(found) > limit:
             last = found[limit - 1]
         elif len(rows) > reads_max:
@@ -152,11 +154,11 @@ class History:
             return found, None, rows_read
         return found[:limit], last if query.newest_first else last + 1, rows_read
 
-    def _matching(self, query: ListTransfers, rows: Iterable[int]) -> Iterable[int]:
+    def _matching(self, query: ListTransfers, rows: Iterable[int], *, by_values: bool) -> Iterable[int]:
         if query.statuses:
-            rows = self._transfers.with_status(rows, query.statuses)
-        if query.text:
-            rows = self._transfers.with_text(rows, query.text)
+            rows = self._transfers.with_status(rows, reasons_of(query.statuses))
+        if by_values:
+            rows = (row for row in rows if values_match(query, partial(self._transfers.value, row)))
         return rows
 
     def _balances(self, number: int, rows: Sequence[int], *, newest_first: bool) -> tuple[int, ...]:

@@ -52,7 +52,7 @@ class PastAccounts:
         return page if row >= first_row else BalancesWanted(page, tuple(numbers), query.at_index, first_row)
 
     def _find(self, query: ListAccounts) -> tuple[Sequence[int], str]:
-        return self._accounts.find_page(query.after, query.limit, system=query.system, count=self._count(query))
+        return self._accounts.find_page(query, count=self._count(query))
 
     def _count(self, query: ListAccounts) -> int:
         """Return how many accounts there were, `@opening` included."""

@@ -6,7 +6,7 @@ done in steps (`catch_up`), between which a node does its other work.
 
 Invariants
 - The rows in memory before `rows` are indexed, each under both accounts. `@opening` stands for accounts that did not
-  exist then, and is not asked for.
+  exist then, or that a row does not name, and is not asked for.
 - `_first` has the place of an account's first row in memory, if that is not 0. The rows before it are forgotten.
 - `_stored` has the balance of an account before its rows 0, 64, 128 and so on in memory, if it has so many and was
   asked for. All other balances follow.
@@ -77,7 +77,7 @@ class AccountIndex:
         wanted = (len(rows) - first) // BALANCE_EVERY + 1
         if wanted == 1:
             return 0
-        stored = self._stored.setdefault(number, array("q", [self._first_balance(number)]))
+        stored = self._stored.setdefault(number, array("q", [self._transfers.first_balance(number)]))
         missing = wanted - len(stored)
         for place in range(len(stored), min(wanted, len(stored) + stores_max)):
             end = first + place * BALANCE_EVERY
@@ -132,12 +132,7 @@ class AccountIndex:
 
     def _balance_at(self, number: int, place: int) -> int:
         """Return what an account held before the row at this place of its own."""
-        stored = self._stored.get(number) or (self._first_balance(number),)
+        stored = self._stored.get(number) or (self._transfers.first_balance(number),)
         first = self._first.get(number, 0)
         known = (place - first) // BALANCE_EVERY
         return stored[known] + self._transfers.change(self._rows(number)[first + known * BALANCE_EVERY : place], number)
-
-    def _first_balance(self, number: int) -> int:
-        """Return what an account held before the first row in memory, or what it was opened with if that was later."""
-        [opening] = self._accounts.initial_balances(number, number + 1)
-        return opening + self._transfers.change_before(number)

@@ -1,13 +1,12 @@
 """Rows that the driver has read back from history files, for the next `Ledger.apply` or `Ledger.read`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, RecordedRequest
-from bankd.types import AccountId, TransferStatus
+from bankd.types import TransferStatus
 
 
 @attrs.define(eq=False)
@@ -32,21 +31,3 @@ class ReadBack:
 
 
 NOTHING_READ: Final = ReadBack()
-
-
-def named(transfer: FiledTransfer, account_ids: Sequence[AccountId]) -> TransferRecord:
-    """Return the record with the ids of its accounts. A file has them only if one of the accounts did not exist."""
-    record = transfer.record
-    if record.status is TransferStatus.COMMITTED_INVALID_ACCOUNT:
-        return record
-    return TransferRecord(  # takes a fraction of the time of `attrs.evolve`, and an entry may repeat thousands
-        tx_id=record.tx_id,
-        source=account_ids[transfer.source],
-        target=account_ids[transfer.target],
-        amount=record.amount,
-        status=record.status,
-        index=record.index,
-        time_ns=record.time_ns,
-        available=record.available,
-        optional=record.optional,
-    )

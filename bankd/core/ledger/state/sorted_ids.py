@@ -14,7 +14,7 @@ Limits: 8 bytes for each account. With a million accounts the first page after a
 3 ms or less.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from heapq import merge
 from typing import Final
@@ -46,6 +46,10 @@ class SortedIds:
             self._runs.append(run)
         return self.count == len(self._ids)
 
-    def after(self, id_: str) -> Iterator[AccountId]:
-        """Return the sorted ids that follow `id_`, by code point, which is also the byte order of their UTF-8."""
-        return merge(*[map(run.__getitem__, range(bisect_right(run, id_), len(run))) for run in self._runs])
+    def after(self, id_: str, least: str = "") -> Iterator[AccountId]:
+        """Return the sorted ids that follow `id_`, from `least` on.
+
+        The order is by code point, which is also the byte order of their UTF-8.
+        """
+        find, bound = (bisect_left, least) if id_ < least else (bisect_right, id_)
+        return merge(*[map(run.__getitem__, range(find(run, bound), len(run))) for run in self._runs])

@@ -48,6 +48,10 @@ class TransferIndex:
     def find(self, tx_id: TxId) -> int | None:
         return self._shards[hash(tx_id) & _SHARD_MASK].get(tx_id)
 
+    def has_any(self, tx_ids: Sequence[TxId]) -> bool:
+        shards = self._shards
+        return True in [id_ in shards[hash(id_) & _SHARD_MASK] for id_ in tx_ids]
+
     def add(self, tx_ids: Sequence[TxId]) -> list[bool] | None:
         """Add the ids that are not recorded yet, in order. Return which ones these are, or None for all.
 

@@ -1,4 +1,4 @@
-"""The recorded transfers: every transfer that was decided, whatever its outcome (K10).
+"""The rows of the history: every transfer and every other leg that was decided, whatever its outcome (K10).
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
@@ -9,13 +9,14 @@ Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
   files, and have left the memory. `read_back` has some of them while one entry or one read needs them.
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
-- Account number `NO_ACCOUNT` means that no account had this id when the transfer was decided. `_unknown_pairs` has both
-  ids of such a row. If the account is opened later, the row stays as it is.
+- Account number `NO_ACCOUNT` means that no account had this id when the row was recorded, or that the row names no
+  such account. `_unknown_pairs` has both ids if it was refused. If the account is opened later, the row stays as it is.
+- A row of another kind than `transfer` has the amount 0, so every sum over the rows that took effect is right.
 - `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An
   original has at most REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the
   original's.
-- `changes` has what the rows before `first_row` added to the balance of each account, by number. They added nothing to
-  the accounts behind its end.
+- `first_balances` has what each account held before `first_row`, by number. The accounts behind its end held their
+  opening balance.
 
 Limits: a column can name 2**32 accounts.
 """
@@ -24,20 +25,32 @@ from array import array
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import compress
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import BY_NAME, SEARCHED
+from bankd.core.columns import NO_VALUES, Values
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import Filed
-from bankd.core.ledger.state.accounts import OPENING_NUMBER
+from bankd.core.ledger.filed import Filed, FiledTransfer
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.currencies import currency_of_leg
 from bankd.core.ledger.state.entry_runs import EntryRuns
-from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack, named
+from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state.sparse_column import SparseColumn
 from bankd.core.ledger.state.transfer_index import TransferIndex
-from bankd.types import REVERSALS_MAX, AccountId, LogIndex, Reason, TimeNs, TransferStatus, TxId
+from bankd.types import (
+    DEFAULT_CURRENCY,
+    REVERSALS_MAX,
+    AccountId,
+    Currency,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TransferStatus,
+    TxId,
+)
 
 # No transfer can name `@opening` (K5), so its number is free to mean "no such account".
 NO_ACCOUNT: Final = OPENING_NUMBER
@@ -51,7 +64,7 @@ WITH_AVAILABLE: Final = (
 )
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
-_INVALID_ACCOUNT: Final = int(TransferStatus.COMMITTED_INVALID_ACCOUNT)
+_DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
 
 
 @attrs.define(eq=False)
@@ -72,15 +85,20 @@ class Original:
         self.left -= amount
         self.reversals += 1
 
+    def give_back(self, amount: int) -> None:
+        """Undo `take`."""
+        self.left += amount
+        self.reversals -= 1
+
 
 @attrs.define(eq=False)
 class Transfers:
-    """Owns the recorded transfers. `_account_ids` belongs to the accounts, and is only read here.
+    """Owns the recorded transfers. The accounts are only read here.
 
     `filed` says what the history files have: all rows before `first_row`, and perhaps some that are still in memory.
     """
 
-    _account_ids: Sequence[AccountId]
+    _accounts: Accounts
     filed: Filed | None = None
     runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
     index: TransferIndex = attrs.field(init=False)
@@ -91,10 +109,10 @@ class Transfers:
     _available: dict[int, int] = attrs.field(init=False, factory=dict)
     _unknown_pairs: dict[int, tuple[AccountId, AccountId]] = attrs.field(init=False, factory=dict)
     _optional: dict[str, SparseColumn] = attrs.field(
-        init=False, factory=lambda: {name: SparseColumn() for name in BY_NAME}
-    )
+        init=False, factory=dict
+    )  # by name; only those that were ever used
     _reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
-    changes: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
+    first_balances: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
     read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
 
     def __attrs_post_init__(self) -> None:
@@ -103,7 +121,12 @@ class Transfers:
     @property
     def reversal_count(self) -> int:
         """The number of reversals that are in memory, whatever their outcome."""
-        return len(self._optional["reverses"].values)
+        return len(self._optional["reverses"].values) if "reverses" in self._optional else 0
+
+    @property
+    def columns(self) -> Collection[str]:
+        """The names of the optional columns in which a row in memory may have a value."""
+        return self._optional.keys()
 
     def __len__(self) -> int:
         """Return the number of transfers that were ever recorded."""
@@ -121,19 +144,18 @@ class Transfers:
         begin, base = self.first_row, self.index.base
         rows = slice(begin - base, end - base)
         statuses = self._statuses[rows]
-        changes = self.changes
-        # There may be a million new ones.
-        changes.frombytes(bytes(changes.itemsize * (len(self._account_ids) - len(changes))))
+        balances = self.first_balances
+        balances += self._accounts.initial_balances(len(balances))
         moved = zip(self._sources[rows], self._targets[rows], self._amounts[rows], statuses, strict=True)
         for source, target, amount, status in moved:
             if status == _OK:
-                changes[source] -= amount
-                changes[target] += amount
+                balances[source] -= amount
+                balances[target] += amount
         for row in places(statuses, *WITH_AVAILABLE):
             del self._available[begin + row]
-        for row in places(statuses, _INVALID_ACCOUNT):
+        for row in named_rows(statuses, self._sources[rows], self._targets[rows]):
             del self._unknown_pairs[begin + row]
-        for row, original in self._optional["reverses"].block(begin, end).items():
+        for row, original in self._optional.get("reverses", SparseColumn()).block(begin, end).items():
             if statuses[row] == _OK:
                 self._reversals[original].remove(begin + row)
                 if not self._reversals[original]:
@@ -145,9 +167,11 @@ class Transfers:
         for column in (self._sources, self._targets, self._amounts, self._statuses):
             del column[:forgotten]
 
-    def change_before(self, number: int) -> int:
-        """Return what the rows before `first_row` added to the balance of an account."""
-        return self.changes[number] if number < len(self.changes) else 0
+    def first_balance(self, number: int) -> int:
+        """Return what an account held before `first_row`, or its opening balance if it was opened later."""
+        if number < len(self.first_balances):
+            return self.first_balances[number]
+        return self._accounts.initial_balances(number, number + 1)[0]
 
     def undo(self, gains: list[int] | defaultdict[int, int], begin: int = 0) -> None:
         """Subtract from `gains` what the rows in memory, from row `begin` on, have added to each account."""
@@ -173,6 +197,17 @@ class Transfers:
         if added is not None:
             following = iter(added)
             is_new = [not_filed and next(following) for not_filed in is_new]
+        return is_new
+
+    def add_whole(self, groups: Sequence[Sequence[TxId]]) -> list[bool]:
+        """Add, in order, each group of ids of which none is recorded yet. Return which groups these are."""
+        filed, added, is_new = self.read_back.by_id.keys(), dict[TxId, None](), []
+        for ids in groups:
+            is_new.append(added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not self.index.has_any(ids))
+            if is_new[-1]:
+                added.update(dict.fromkeys(ids))
+        all_new = self.index.add(list(added)) is None
+        assert all_new, "an id was added twice"
         return is_new
 
     def record(self, rows: TransferRows, index: LogIndex, time_ns: TimeNs) -> None:
@@ -201,9 +236,11 @@ class Transfers:
             refused = places(rows.statuses, *WITH_AVAILABLE)
             self._available.update(zip([first + row for row in refused], rows.available, strict=True))
         if rows.unknown_pairs:
-            refused = places(rows.statuses, _INVALID_ACCOUNT)
+            refused = named_rows(rows.statuses, rows.sources, rows.targets)
             self._unknown_pairs.update(zip([first + row for row in refused], rows.unknown_pairs, strict=True))
         for name, values in rows.optional.items():
+            if name not in self._optional:
+                self._optional[name] = SparseColumn()
             self._optional[name].extend(first, values)
 
     def _add_reversals(self, rows: TransferRows) -> bool:
@@ -255,8 +292,8 @@ class Transfers:
             place = row - self.index.base
             source, target, amount = self._sources[place], self._targets[place], self._amounts[place]
             tx_id = self.index.ids[place]
-            can_be_reversed = self._statuses[place] == _OK and not self._optional["reverses"].at(row)
-        if not can_be_reversed:
+            can_be_reversed = self._statuses[place] == _OK and not self.value(row, "reverses")
+        if not can_be_reversed or amount == 0:
             return None
         returned, count = self.read_back.returned.get(tx_id, (0, 0))
         filed_rows = 0 if self.filed is None else self.filed.rows  # some may still be in memory, and count only once
@@ -273,43 +310,77 @@ class Transfers:
             found[self.index.ids[place]] = self._amounts[place]
         return found
 
+    def value(self, row: int, name: str) -> Any:
+        """Return the value of a row in memory in an optional column, or None if it has none."""
+        return self._optional[name].at(row) if name in self._optional else None
+
     def record_at(self, row: int) -> TransferRecord:
         """Return what was recorded in a row, without later reversals."""
         if row < self.first_row:
-            return named(self.read_back.rows[row], self._account_ids)
+            return self.complete(self.read_back.rows[row])
         place = row - self.index.base
-        source, target = self._unknown_pairs.get(row) or (
-            self._account_ids[self._sources[place]],
-            self._account_ids[self._targets[place]],
+        values = {name: value for name, column in self._optional.items() if (value := column.at(row)) is not None}
+        return self._make_record(
+            self.index.ids[place],
+            (self._sources[place], self._targets[place]),
+            self._unknown_pairs.get(row),
+            self._amounts[place],
+            self._statuses[place],
+            self.runs.moment(row),
+            self._available.get(row),
+            values,
         )
-        index, time_ns = self.runs.moment(row)
+
+    def complete(self, filed: FiledTransfer) -> TransferRecord:
+        """Return a row of a history file with what only the ledger knows: its accounts' ids, and its currency."""
+        own = filed.record
+        names = (own.source, own.target) if own.source or own.target else None
+        numbers, moment = (filed.source, filed.target), (own.index, own.time_ns)
+        return self._make_record(own.tx_id, numbers, names, own.amount, own.reason, moment, own.available, own.optional)
+
+    def _make_record(
+        self,
+        tx_id: TxId,
+        numbers: tuple[int, int],
+        names: tuple[AccountId, AccountId] | None,
+        amount: int,
+        status_byte: int,
+        moment: tuple[LogIndex, TimeNs],
+        available: int | None,
+        values: Values,
+    ) -> TransferRecord:
+        (source, target), ids, (reason, status) = numbers, self._accounts.ids, _DECIDED[status_byte]
+        names = names or (ids[source] if source else AccountId(""), ids[target] if target else AccountId(""))
+        missing = missing_accounts(names, source, target, values) if reason is Reason.INVALID_ACCOUNT else ()
+        currency = self._currency(source, values)
         return TransferRecord(
-            tx_id=self.index.ids[place],
-            source=source,
-            target=target,
-            amount=self._amounts[place],
-            status=TransferStatus(self._statuses[place]),
-            index=index,
-            time_ns=time_ns,
-            available=self._available.get(row),
-            optional={name: value for name, one in self._optional.items() if one.rows and (value := one.at(row))},
-            missing=missing_accounts((source, target), self._sources[place], self._targets[place]),
+            tx_id, *names, amount, status, *moment, available, values, missing=missing, reason=reason, currency=currency
         )
+
+    def _currency(self, source: int, values: Values) -> Currency:
+        """Return the currency of the amounts in a row."""
+        kind, code = values.get("kind"), values.get("currency", "")
+        if kind is not None:
+            if kind == LegKind.CURRENCY:
+                return currency_of_leg(values)
+            if kind in (LegKind.UPDATE, LegKind.CHECK):
+                return self._accounts.currency(source)
+        return self._accounts.currencies.find(code) or Currency(code, DEFAULT_CURRENCY.exponent)
 
     # Ranges of rows in memory
 
     def rows(self, begin: int, end: int) -> TransferRows:
         assert begin >= self.first_row, f"row {begin} is in a history file"
         places_ = slice(begin - self.index.base, end - self.index.base)
-        statuses = bytes(self._statuses[places_])
+        statuses, sources, targets = bytes(self._statuses[places_]), self._sources[places_], self._targets[places_]
         return TransferRows(
             ids=self.index.ids[places_],
-            sources=self._sources[places_],
-            targets=self._targets[places_],
+            sources=sources,
+            targets=targets,
             amounts=self._amounts[places_],
             statuses=statuses,
             available=array("q", [self._available[begin + row] for row in places(statuses, *WITH_AVAILABLE)]),
-            unknown_pairs=[self._unknown_pairs[begin + row] for row in places(statuses, _INVALID_ACCOUNT)],
+            unknown_pairs=[self._unknown_pairs[begin + row] for row in named_rows(statuses, sources, targets)],
             optional={name: values for name, one in self._optional.items() if (values := one.block(begin, end))},
         )
 
@@ -345,26 +416,19 @@ class Transfers:
         return sum(changes)
 
     def with_status(self, rows: Iterable[int], wanted: Collection[int]) -> Iterator[int]:
-        """Yield the rows that have one of these statuses."""
+        """Yield the rows that have one of these status bytes."""
         base, statuses = self.index.base, self._statuses
         return (row for row in rows if statuses[row - base] in wanted)
 
-    def with_text(self, rows: Iterable[int], text: str) -> Iterator[int]:
-        """Yield the rows that have this text in a searched column, in upper or lower case."""
-        text = text.casefold()
-        searched = [self._optional[name].at for name in SEARCHED]
-        for row in rows:
-            for value_at in searched:
-                if text in (value_at(row) or "").casefold():
-                    yield row
-                    break
 
-
-def missing_accounts(pair: tuple[AccountId, AccountId], source: int, target: int) -> tuple[AccountId, ...]:
-    """Return those of the two ids that no account had, by the numbers that were found for them."""
-    if NO_ACCOUNT not in (source, target):
-        return ()
-    return tuple([id_ for id_, number in zip(pair, (source, target), strict=True) if number == NO_ACCOUNT])
+def missing_accounts(
+    names: tuple[AccountId, AccountId], source: int, target: int, values: Values = NO_VALUES
+) -> tuple[AccountId, ...]:
+    """Return the accounts that did not exist, of a row that was refused for that."""
+    sides = enumerate(zip(names, (source, target), strict=True), 1)
+    return tuple(
+        [id_ for side, (id_, number) in sides if id_ and number == NO_ACCOUNT and side != values.get("undone")]
+    )
 
 
 def named_rows(statuses: bytes | bytearray, sources: Sequence[int], targets: Sequence[int]) -> list[int]:

@@ -55,7 +55,7 @@ moments = st.integers(0, 12).map(lambda index: 1_000 * index)
 def small(monkeypatch):
     """Limits that a few transfers reach."""
     monkeypatch.setattr(history, "ROWS_READ_MAX", 5)
-    monkeypatch.setattr(history, "TEXTS_READ_MAX", 3)
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 3)
     monkeypatch.setattr(account_index, "STEP_ROWS", 8)
     monkeypatch.setattr(account_index, "BALANCE_EVERY", 4)
 

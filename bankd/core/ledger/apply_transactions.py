@@ -1,0 +1,229 @@
+"""Apply transactions: run their legs, keep all of them or none, and record their rows (K23 to K25).
+
+For each transaction, the first rule that applies decides:
+
+1. Its id is recorded: the first outcome again, or an id conflict if a field of any row differs. Nothing changes.
+2. The id of one of its legs is recorded: an id conflict. Nothing is recorded, so its own id stays free.
+3. A leg is refused (`rules`): the legs before it are undone, and all rows are recorded as refused.
+4. Otherwise all rows are recorded as having taken effect.
+
+Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
+in four passes: add the new ids, decide the new transactions, record all their rows together, and answer.
+
+A transaction begins and ends within one call of `Ledger.apply`. That is why no read and no snapshot can show half of
+it (M5).
+"""
+
+from array import array
+from collections import defaultdict
+from collections.abc import Container, Sequence
+from itertools import chain
+from typing import Any, Final
+
+import attrs
+
+from bankd.core.ledger.commands import (
+    Leg,
+    SubmitTransactions,
+    Transaction,
+    TransactionDone,
+    TransactionsDone,
+    TransferRecord,
+)
+from bankd.core.ledger.recording import Recorder
+from bankd.core.ledger.reversals import Reversals
+from bankd.core.ledger.rules import Rules
+from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
+from bankd.types import ROW_ID_CONFLICT, AccountId, LegKind, Reason, TxId
+
+# A global is faster than a member of an enum.
+_OK: Final = Reason.OK
+_TRANSFER: Final = LegKind.TRANSFER
+_HEADER: Final = LegKind.TRANSACTION
+_CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
+
+
+@attrs.define(eq=False)
+class _Row:
+    """A row that is not recorded yet. It begins as it was sent, and then gets what was decided."""
+
+    leg: Leg
+    values: dict[str, Any]
+    amount: int
+    source: int = NO_ACCOUNT
+    target: int = NO_ACCOUNT
+    reason: Reason = _OK
+    available: int = 0
+
+
+def _rows_of(transaction: Transaction) -> list[_Row]:
+    """Return the rows of a transaction as it was sent: the header, if there are several legs, and then each leg."""
+    legs, common, count = transaction.legs, transaction.values, len(transaction.legs)
+    if count == 1:
+        rows = [_Row(legs[0], {**common, **legs[0].values}, legs[0].amount)]
+    else:
+        rows = [_Row(Leg(_HEADER), {**common, "legs": count}, 0)]
+        rows += [
+            _Row(leg, {**common, **leg.values, "leg": at, "legs": count}, leg.amount) for at, leg in enumerate(legs, 1)
+        ]
+    for row in rows:
+        if row.leg.kind is not _TRANSFER:
+            row.values["kind"] = row.leg.kind
+    return rows
+
+
+def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
+    """Apply consecutive commands, which must be well formed. Return one answer for each."""
+    recorder.legs += sum([command.leg_count for command in commands])
+    return _Applier(recorder).apply(commands)
+
+
+class _Applier:
+    """Applies one run of commands."""
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+        self._accounts = recorder.accounts
+        self._transfers = recorder.transfers
+        self._rows: list[_Row] = []  # decided, and not recorded yet
+        self._reversals = Reversals(self._transfers, self._new_original)
+        self._rules = Rules(self._accounts, self._reversals, recorder.index, recorder.time_ns)
+
+    def apply(self, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
+        sent = [(transaction, command) for command in commands for transaction in command.transactions]
+        ids = [transaction.row_ids for transaction, _ in sent]
+        is_new = self._transfers.add_whole(ids)
+        is_plain = [new and self._decide(*one, own) for one, own, new in zip(sent, ids, is_new, strict=True)]
+        self._record([id_ for own, new in zip(ids, is_new, strict=True) if new for id_ in own])
+        plain = TransactionDone(_OK, self._recorder.index, self._recorder.time_ns)
+        outcomes = [
+            plain if is_plain[at] else self._recorded_answer(transaction, ids[at], is_new[at])
+            for at, (transaction, _) in enumerate(sent)
+        ]
+        self._recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
+        return self._split(commands, outcomes)
+
+    # Deciding
+
+    def _decide(self, transaction: Transaction, command: SubmitTransactions, ids: Sequence[TxId]) -> bool:
+        """Decide a new transaction. Return whether it took effect with the amounts that it named."""
+        rows, first, is_plain = _rows_of(transaction), len(self._rows), True
+        for row in rows:
+            self._run(row, command.unforced)
+            if row.reason is not _OK:
+                self._refuse(rows, row, ids)
+                self._rows[first:], is_plain = rows, False
+                break
+            self._rows.append(row)
+        self._rules.keep()
+        stored = self._accounts.currencies.stored
+        for row in rows:
+            values = row.values
+            if command.caller:
+                values["caller"] = command.caller
+            if "up_to" in values:
+                values["asked"], is_plain = row.leg.amount, False
+                if row.amount == 0:
+                    values["kind"] = LegKind.EMPTY
+            # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
+            if "currency" in values and not stored(values["currency"]) and row.leg.kind is not LegKind.CURRENCY:
+                del values["currency"]
+        return is_plain
+
+    def _run(self, row: _Row, unforced: Container[AccountId]) -> None:
+        leg, number_of = row.leg, self._accounts.numbers.get
+        if leg.kind is _TRANSFER:
+            row.source, row.target = number_of(leg.source, NO_ACCOUNT), number_of(leg.target, NO_ACCOUNT)
+            row.reason, figure = self._rules.transfer(row.source, row.target, leg.amount, leg.values, unforced)
+            if row.reason is _OK:
+                row.amount = figure
+            else:
+                row.available = figure
+        elif leg.kind is not _HEADER:
+            row.reason, row.available = self._rules.decide_other(leg)
+            row.source = number_of(leg.source, NO_ACCOUNT)
+
+    def _refuse(self, rows: Sequence[_Row], cause: _Row, ids: Sequence[TxId]) -> None:
+        """Undo a transaction, and make its rows say so."""
+        self._rules.undo()
+        found = (cause.source, cause.target)
+        number_of = self._accounts.numbers.get
+        for row, tx_id in zip(rows, ids, strict=True):
+            self._reversals.forget(tx_id)
+            # The number of an account whose opening was undone goes to the next account, so no row may keep it.
+            row.source, row.target = number_of(row.leg.source, NO_ACCOUNT), number_of(row.leg.target, NO_ACCOUNT)
+            row.amount = row.leg.amount
+            if row is not cause:
+                row.reason = Reason.OTHER_LEG_REFUSED
+        if cause.reason is Reason.INVALID_ACCOUNT and found != (cause.source, cause.target):
+            cause.values["undone"] = 1 if found[0] != cause.source else 2
+
+    def _new_original(self, place: int) -> Original | None:
+        row = self._rows[place] if place < len(self._rows) else None
+        if row is None or row.reason is not _OK or row.amount == 0 or "reverses" in row.values:
+            return None
+        return Original(row.source, row.target, row.amount)
+
+    # Recording
+
+    def _record(self, ids: Sequence[TxId]) -> None:
+        rows, optional = self._rows, defaultdict[str, dict[int, Any]](dict)
+        for place, row in enumerate(rows):
+            for name, value in row.values.items():
+                optional[name][place] = value
+        sources, targets = [row.source for row in rows], [row.target for row in rows]
+        statuses = bytes([row.reason for row in rows])
+        named = [rows[place].leg for place in named_rows(statuses, sources, targets)]
+        recorded = TransferRows(
+            ids=ids,
+            sources=array("I", sources),
+            targets=array("I", targets),
+            amounts=array("q", [row.amount for row in rows]),
+            statuses=statuses,
+            available=array("q", [rows[place].available for place in places(statuses, *WITH_AVAILABLE)]),
+            unknown_pairs=[(leg.source, leg.target) for leg in named],
+            optional=dict(optional),
+        )
+        self._recorder.record(recorded, sources, targets)
+        changed = [row.source for row in rows if row.leg.kind in _CHANGE_SETTINGS]
+        self._recorder.trace += (statuses, *map(self._accounts.settings.describe, changed))
+
+    # Answering
+
+    def _recorded_answer(self, transaction: Transaction, ids: Sequence[TxId], is_new: bool) -> TransactionDone:
+        """Answer from the recorded rows, so that the first answer and that to a retry cannot differ (M3)."""
+        transfers, records = self._transfers, list[TransferRecord]()
+        for place, (tx_id, sent) in enumerate(zip(ids, _rows_of(transaction), strict=True)):
+            row = transfers.find_row(tx_id)
+            if row is None:
+                continue
+            record = transfers.record_at(row)
+            if len(records) < place:  # its own id is free
+                differs: tuple[str, ...] = ("client_tx_id",)
+            else:
+                differs = self._recorder.differing_fields(
+                    record, sent.leg.source, sent.leg.target, sent.amount, sent.values
+                )
+            if differs:
+                return TransactionDone(None, record.index, record.time_ns, leg=place, differs=differs)
+            records.append(record)
+        legs = records[-len(transaction.legs) :]
+        index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
+        for place, leg in enumerate(legs, 1):
+            if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
+                return TransactionDone(leg.reason, index, time_ns, place, leg.available, leg.missing, repeated=repeated)
+        amounts = [leg.amount for leg in legs] if any("up_to" in leg.optional for leg in legs) else ()
+        return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts))
+
+    def _split(self, commands: Sequence[SubmitTransactions], outcomes: list[TransactionDone]) -> list[TransactionsDone]:
+        answers, begin = [], 0
+        for command in commands:
+            legs = chain.from_iterable([transaction.legs for transaction in command.transactions])
+            codes = [leg.values["currency"] for leg in legs if "currency" in leg.values]
+            end = begin + len(command.transactions)
+            answers.append(
+                TransactionsDone(outcomes[begin:end], self._accounts.currencies.named(codes) if codes else ())
+            )
+            begin = end
+        return answers

@@ -1,0 +1,95 @@
+"""The state of a ledger at one log index, as the blocks that a snapshot stores. `restore` makes a ledger of them."""
+
+from collections.abc import Iterator
+
+import attrs
+
+from bankd.core.ledger.filed import Filed
+from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
+from bankd.core.ledger.state.settings import Settings
+from bankd.core.ledger.state.transfers import Transfers
+
+
+@attrs.frozen(eq=False)
+class FrozenState:
+    """The state at one log index, which stays the same while the ledger applies further entries.
+
+    Only balances and settings are copied. All other columns only grow, so they are shared, and only the rows that
+    `head` counts may be read. The cost does not depend on the number of transfers.
+
+    Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
+    whole files. So the ledger must not forget rows meanwhile.
+
+    Limits: the copy takes a few milliseconds for each 100,000 accounts. While a frozen state exists, an account takes
+    32 bytes more, and 32 more if its balance has changed since.
+    """
+
+    head: StateHead
+    _balances: list[int]
+    _settings: Settings
+    _accounts: Accounts
+    _openings: Openings
+    _transfers: Transfers
+
+    @property
+    def first_row(self) -> int:
+        """The first transfer that is in memory. Those before it are in `files`."""
+        return self._transfers.first_row
+
+    @property
+    def later_rows(self) -> int:
+        """How many transfers and requests the ledger has recorded since."""
+        return len(self._transfers) - self.head.transfers + len(self._openings) - self.head.requests
+
+    @property
+    def first_request(self) -> int:
+        """The first request that is in memory."""
+        return self._openings.first_row
+
+    @property
+    def filed(self) -> Filed | None:
+        """What is in history files already."""
+        return self._transfers.filed
+
+    def request_rows(self, begin: int, end: int) -> RequestRows:
+        """Return these requests, for a history file."""
+        return self._openings.rows(begin, end)
+
+    def transfer_rows(self, begin: int, end: int) -> TransferRows:
+        """Return these rows, for a history file."""
+        return self._transfers.rows(begin, end)
+
+    def entry_rows(self, begin: int, end: int) -> EntryRows:
+        """Return the runs of these rows. The first one begins with row `begin`."""
+        return self._transfers.runs.rows(begin, end, end - begin)[0]
+
+    def first_balance(self, number: int) -> int:
+        """Return what an account held before `first_row`, or its opening balance if it was opened later."""
+        return self._transfers.first_balance(number)
+
+    def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
+        """Yield the head and the blocks of `state.blocks`. Making one block takes 0.1 ms or less.
+
+        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
+        blocks. Each call begins with the head again.
+        """
+        begin, end = 0 if filed is None else filed.rows, self.head.transfers
+        runs = self._transfers.runs
+        row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
+        yield attrs.evolve(self.head, entries=runs.count(row, end))
+        for first, behind in _cuts(0, self.head.accounts):
+            yield self._accounts.rows(first, behind, self._balances, self._settings)
+        for first, behind in _cuts(0 if filed is None else filed.requests, self.head.requests):
+            yield self._openings.rows(first, behind)
+        while row < end:
+            entries, row = runs.rows(row, end, ROWS_MAX)
+            yield entries
+        for first, behind in _cuts(begin, end):
+            yield self._transfers.rows(first, behind)
+
+
+def _cuts(begin: int, end: int) -> Iterator[tuple[int, int]]:
+    for first in range(begin, end, ROWS_MAX):
+        yield first, min(first + ROWS_MAX, end)

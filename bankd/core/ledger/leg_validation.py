@@ -1,0 +1,170 @@
+"""Check transactions without any state (K16, K23, K27 to K33), as `validation` checks transfers.
+
+A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
+transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
+"""
+
+from collections.abc import Mapping, Set
+from typing import Final
+
+import attrs
+
+from bankd.core.columns import STORED, Values
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction
+from bankd.core.ledger.validation import (
+    BATCH_EMPTY,
+    BATCH_TOO_LARGE,
+    CLIENT_TX_ID_INVALID,
+    are_customers,
+    cut_id,
+    refuse,
+    validate_account_id,
+    validate_amount,
+    validate_pair,
+    validate_tx_id,
+    validate_value,
+)
+from bankd.errors import Refusal
+from bankd.types import (
+    BATCH_LEGS_MAX,
+    DEFAULT_CURRENCY,
+    ID_BYTES_MAX,
+    LEGS_MAX,
+    NO_CEILING,
+    NO_FLOOR,
+    LegKind,
+)
+
+LEG_INVALID: Final = "LEG_INVALID"
+LEGS_OUT_OF_RANGE: Final = "LEGS_OUT_OF_RANGE"
+
+HEADER_ID_BYTES_MAX: Final = ID_BYTES_MAX - len(f"#{LEGS_MAX}")  # so that the id of every leg is valid
+
+_OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
+_OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
+_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels"})
+_CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
+_FIELDS: Final[Mapping[LegKind, Set[str]]] = {
+    LegKind.TRANSFER: _OF_EVERY_LEG | {"currency", "reverses", "up_to", "sweep", "force"},
+    LegKind.OPEN: _OF_EVERY_LEG | _SETTINGS | {"currency", "exist_ok"},
+    LegKind.UPDATE: _OF_EVERY_LEG | _SETTINGS,
+    LegKind.CHECK: _OF_EVERY_LEG | _CONDITIONS,
+    LegKind.CURRENCY: _OF_EVERY_LEG | {"currency", "exponent", "is_default"},
+}
+_TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
+
+
+def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) -> Refusal | None:
+    """Return why this request is refused, or None. `first_row` is its first transaction in the caller's own count."""
+    if not command.transactions:
+        return refuse(BATCH_EMPTY, "a request must have at least one transaction")
+    if (refusal := validate_leg_count(command.leg_count)) is not None:
+        return refusal
+    for row, transaction in enumerate(command.transactions, first_row):
+        if (refusal := validate_transaction(transaction)) is not None:
+            place = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
+            return _placed(refusal, place, row=str(row), client_tx_id=cut_id(transaction.tx_id))
+    return None
+
+
+def validate_leg_count(legs: int) -> Refusal | None:
+    """Return why a request with so many legs in all is refused (K16), or None."""
+    if legs <= BATCH_LEGS_MAX:
+        return None
+    message = f"a request has at most {BATCH_LEGS_MAX} legs, and a transaction at most {LEGS_MAX}; this one has {legs}"
+    return refuse(BATCH_TOO_LARGE, message, limit=str(BATCH_LEGS_MAX))
+
+
+def transactions_well_formed(command: SubmitTransactions) -> bool:
+    """Whether the ledger may apply this command. It must ask, because a log may hold anything (K14)."""
+    return (
+        bool(command.transactions)
+        and not any(map(validate_transaction, command.transactions))
+        and (not command.caller or validate_value(STORED["caller"], command.caller) is None)
+    )
+
+
+def validate_transaction(transaction: Transaction) -> Refusal | None:
+    """Return why this transaction is invalid, or None."""
+    tx_id, legs = transaction.tx_id, transaction.legs
+    if not 1 <= len(legs) <= LEGS_MAX:
+        return refuse(
+            LEGS_OUT_OF_RANGE, f"a transaction has 1 to {LEGS_MAX} legs, not {len(legs)}", limit=str(LEGS_MAX)
+        )
+    if (refusal := validate_tx_id(tx_id)) is not None:
+        return refusal
+    if len(legs) > 1 and len(tx_id.encode()) > HEADER_ID_BYTES_MAX:
+        message = (
+            f"the id of a transaction of several legs has at most {HEADER_ID_BYTES_MAX} bytes: each leg adds its number"
+        )
+        return refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX))
+    if transaction.values and (refusal := _validate_values(transaction.values, _OF_TRANSACTION, "a transaction")):
+        return refusal
+    # All ids at once take as long as one.
+    has_valid_ids = are_customers([account for leg in legs for account in _accounts_of(leg)])
+    for number, leg in enumerate(legs, 1):
+        if (refusal := (None if has_valid_ids else _validate_accounts(leg)) or _validate_leg(leg)) is not None:
+            return _placed(refusal, f"leg {number}: " if len(legs) > 1 else "", leg=str(number))
+    return None
+
+
+def _accounts_of(leg: Leg) -> tuple[str, ...]:
+    if leg.kind is _TRANSFER:
+        return leg.source, leg.target
+    return (leg.source,) if leg.kind in (LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK) else ()
+
+
+def _validate_accounts(leg: Leg) -> Refusal | None:
+    return next(filter(None, [validate_account_id(one, system_allowed=False) for one in _accounts_of(leg)]), None)
+
+
+def _validate_leg(leg: Leg) -> Refusal | None:
+    kind, values = leg.kind, leg.values
+    if kind is _TRANSFER:
+        refusal = validate_amount(leg.amount) or validate_pair(leg.source, leg.target)
+        if refusal is not None or not values:
+            return refusal
+    elif kind not in _FIELDS:
+        return refuse(LEG_INVALID, f"a leg must have one of the kinds {', '.join(_FIELDS)}")
+    elif leg.target or leg.amount or (leg.source and kind is LegKind.CURRENCY):
+        return refuse(LEG_INVALID, f"a leg of the kind {kind} moves no money")
+    refusal = _validate_values(values, _FIELDS[kind], f"a leg of the kind {kind}", may_remove=kind is LegKind.UPDATE)
+    fault = refusal is None and _contradiction(kind, values)
+    return refuse(LEG_INVALID, fault) if fault else refusal
+
+
+def _validate_values(values: Values, allowed: Set[str], whose: str, *, may_remove: bool = False) -> Refusal | None:
+    for name, value in values.items():
+        if name not in allowed:
+            return refuse(LEG_INVALID, f"{whose} has no field {name}")
+        if value == "":
+            return refuse(LEG_INVALID, f"{name} is empty: leave it out")
+        if (refusal := validate_value(STORED[name], value)) is not None:
+            return refusal
+        if name in ("labels", "account_labels") and not may_remove and not all(unpack_labels(value).values()):
+            return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
+    return None
+
+
+def _contradiction(kind: LegKind, values: Values) -> str:
+    """Return why these values, each of which is valid, make no leg together, or an empty text."""
+    if "up_to" in values and ("force" in values or "reverses" in values):
+        return "up_to cannot be combined with force or with a reversal"
+    if "sweep" in values and "up_to" not in values:
+        return "sweep needs up_to"
+    if values.get("floor", NO_FLOOR) > values.get("ceiling", NO_CEILING):
+        return "the floor is above the ceiling"
+    if kind is LegKind.UPDATE and _SETTINGS.isdisjoint(values):
+        return "an update must name a floor, a ceiling, a state or a label"
+    if kind is LegKind.CHECK and _CONDITIONS.isdisjoint(values):
+        return "a check must name a least or a greatest balance or available amount"
+    if kind is LegKind.CURRENCY and not ("currency" in values and "exponent" in values):
+        return "a currency needs a code and an exponent"
+    if "is_default" in values and values["exponent"] != DEFAULT_CURRENCY.exponent:
+        return f"the default currency keeps the exponent {DEFAULT_CURRENCY.exponent}, because balances are stored in it"
+    return ""
+
+
+def _placed(refusal: Refusal, place: str, **metadata: str) -> Refusal:
+    return attrs.evolve(refusal, message=place + refusal.message, metadata={**refusal.metadata, **metadata})

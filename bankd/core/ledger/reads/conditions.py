@@ -1,0 +1,50 @@
+"""Decide whether a row belongs on a page of the history. Rows in memory and in history files get the same test.
+
+The account and the times of a query are not tested here: they choose which rows are read at all.
+"""
+
+from collections.abc import Callable, Collection
+from functools import cache
+from typing import Any
+
+from bankd.core.columns import SEARCHED
+from bankd.core.ledger.queries import ListTransfers
+from bankd.types import LegKind, Reason
+
+ValueOf = Callable[[str], Any]  # returns the value of one row in the column with this name, or None if it has none
+
+
+def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
+    """Whether a row with this status byte and these values meets all conditions."""
+    return (not query.statuses or reason in reasons_of(query.statuses)) and values_match(query, value_of)
+
+
+@cache
+def reasons_of(statuses: tuple[int, ...]) -> Collection[int]:
+    """Return the status bytes of the rows that answers show with one of these statuses."""
+    return frozenset(int(reason) for reason in Reason if reason.status in statuses)
+
+
+def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
+    """Whether `values_match` can be false for a row that has values only in these columns."""
+    return bool(
+        "kind" in columns
+        or query.kinds
+        or query.text
+        or query.reference
+        or query.value_date_min
+        or query.value_date_max
+    )
+
+
+def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
+    if (value_of("kind") or LegKind.TRANSFER) not in (query.kinds or (LegKind.TRANSFER,)):
+        return False
+    if query.reference and value_of("reference") != query.reference:
+        return False
+    if query.value_date_min or query.value_date_max:
+        day = value_of("value_date")  # these texts sort as their days do
+        if day is None or not query.value_date_min <= day <= (query.value_date_max or day):
+            return False
+    text = query.text.casefold()
+    return not text or any(text in (value_of(name) or "").casefold() for name in SEARCHED)

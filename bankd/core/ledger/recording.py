@@ -1,0 +1,74 @@
+"""Record new rows, and compare a retry with the recorded row. Batches of transfers and transactions share both."""
+
+from collections.abc import Sequence
+from itertools import chain
+from struct import pack
+
+import attrs
+
+from bankd.core.columns import REQUIRED, STORED, Values
+from bankd.core.ledger.commands import TransferRecord
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.transfers import Transfers
+from bankd.types import AccountId, LegKind, LogIndex, TimeNs
+
+
+@attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one
+class Recorder:
+    """Records the rows of one log entry. `trace` collects what the state digest must cover."""
+
+    accounts: Accounts
+    transfers: Transfers
+    index: LogIndex
+    time_ns: TimeNs
+    trace: list[bytes]
+    legs: int = 0  # of the transactions in the entry so far
+
+    def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
+        """Record rows whose ids were just added. Add them to the digest, and the new balance of each account in them.
+
+        `sources` and `targets` are those of the rows as lists, which are faster to read than arrays.
+
+        No id or text contains the NUL that separates them (K5). The appliers add the outcomes. `available` is left out,
+        because it follows from the rest.
+        """
+        self.transfers.record(rows, self.index, self.time_ns)
+        balances, column = self.accounts.balances, f"{len(sources)}q"  # `pack` takes half the time of an array
+        self.trace += (
+            "\0".join(rows.ids).encode(),
+            rows.sources.tobytes(),
+            rows.targets.tobytes(),
+            rows.amounts.tobytes(),
+            "\0".join(chain.from_iterable(rows.unknown_pairs)).encode(),
+            pack(column, *[balances[number] for number in sources]),
+            pack(column, *[balances[number] for number in targets]),
+        )
+        # A column without values adds nothing, so that the digest equals that of the programs that do not know it.
+        for name in filter(rows.optional.__contains__, STORED) if rows.optional else ():
+            label = STORED[name].digest_label
+            joined = "\0".join([f"{row} {value}" for row, value in rows.optional[name].items()]).encode()
+            self.trace += (label, joined) if label else (joined,)
+
+    def differing_fields(
+        self, first: TransferRecord, source: AccountId, target: AccountId, amount: int, values: Values
+    ) -> tuple[str, ...]:
+        """Return the names of the compared columns in which a retry differs from the recorded row (K3, K25)."""
+        recorded = (first.tx_id, first.source, first.target, first.optional.get("asked", first.amount))
+        sent = (first.tx_id, source, target, amount)
+        if recorded == sent and first.optional == values:
+            return ()
+        old, new = self._comparable(first.optional), self._comparable(values)
+        differing = [column.name for column, was, now in zip(REQUIRED, recorded, sent, strict=True) if was != now]
+        if old != new:
+            differing += [name for name in STORED if old.get(name) != new.get(name)]
+        return tuple(differing)
+
+    def _comparable(self, values: Values) -> Values:
+        """Return the values of a row as they were sent, but for the currency, which counts by what it means now."""
+        comparable = {name: value for name, value in values.items() if STORED[name].compared}
+        if comparable.get("kind") == LegKind.EMPTY:
+            del comparable["kind"]
+        if "currency" in comparable and not self.accounts.currencies.stored(comparable["currency"]):
+            del comparable["currency"]
+        return comparable

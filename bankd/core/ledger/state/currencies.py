@@ -1,0 +1,47 @@
+"""The currencies of the bank (K27).
+
+They are numbered in the order in which they were added, so that an account names its currency in two bytes.
+
+Invariant: number 0 is the default currency. The empty code always means it, and so does its own code once it has one.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+import attrs
+
+from bankd.core.columns import Values
+from bankd.types import DEFAULT_CURRENCY, Currency
+
+DEFAULT_NUMBER: Final = 0
+
+
+@attrs.define(eq=False)
+class Currencies:
+    """Owns the currencies. `by_number` is replaced and never changed, so a frozen state can share it."""
+
+    by_number: tuple[Currency, ...] = (DEFAULT_CURRENCY,)
+    numbers: dict[str, int] = attrs.field(init=False, factory=lambda: {"": DEFAULT_NUMBER})  # by code
+
+    def replace(self, currencies: tuple[Currency, ...]) -> None:
+        self.by_number = currencies
+        self.numbers = {"": DEFAULT_NUMBER} | {currency.code: number for number, currency in enumerate(currencies)}
+
+    def find(self, code: str) -> Currency | None:
+        number = self.numbers.get(code)
+        return None if number is None else self.by_number[number]
+
+    def named(self, codes: Iterable[str]) -> tuple[Currency, ...]:
+        """Return the currencies with these codes, each once. An empty or unknown code is left out."""
+        return tuple(
+            [self.by_number[self.numbers[code]] for code in dict.fromkeys(codes) if code and code in self.numbers]
+        )
+
+    def stored(self, code: str) -> str:
+        """Return what a row stores for a code: nothing for the default currency, and otherwise the code."""
+        return "" if code == self.by_number[DEFAULT_NUMBER].code else code
+
+
+def currency_of_leg(values: Values) -> Currency:
+    """Return the currency that a leg of the kind `currency` adds."""
+    return Currency(values["currency"], values["exponent"], "is_default" in values)

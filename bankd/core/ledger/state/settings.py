@@ -1,0 +1,103 @@
+"""The currency of each account, and its settings: floor, ceiling, state and labels.
+
+These are columns by account number, as in `accounts`. A setting is replaced and never changed, so a copy of the columns
+stays as it is. Accounts with equal settings share them, and then take 26 bytes each. Labels that no other account has
+take 50 bytes and their text.
+"""
+
+from array import array
+from functools import lru_cache
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.state.blocks import SettingsRows
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
+from bankd.types import NO_CEILING, AccountState
+
+ALLOW_DEBITS: Final = frozenset({AccountState.OPEN, AccountState.NO_CREDITS})
+ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
+
+_UNREACHABLE: Final = 2**65  # no balance comes near it, with or without an amount
+_SHARED_MAX: Final = 4096  # so many recent values are found again; an account with a rarer one keeps its own copy
+
+
+@attrs.frozen
+class Bounds:
+    """Between which balances an account may move.
+
+    `lowest` and `highest` are for the fast path (`apply_transfers.move`), which knows no states. They are the floor and
+    the ceiling, or a balance that no transfer reaches if the state allows no debits or no credits.
+    """
+
+    floor: int
+    ceiling: int
+    state: AccountState
+    lowest: int = attrs.field(eq=False)
+    highest: int = attrs.field(eq=False)
+
+
+@lru_cache(maxsize=_SHARED_MAX)
+def make_bounds(floor: int, ceiling: int, state: str) -> Bounds:
+    lowest = floor if state in ALLOW_DEBITS else _UNREACHABLE
+    highest = ceiling if state in ALLOW_CREDITS else -_UNREACHABLE
+    return Bounds(floor, ceiling, AccountState(state), lowest, highest)
+
+
+@lru_cache(maxsize=_SHARED_MAX)
+def _shared(labels: str) -> str:
+    return labels
+
+
+DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN)
+# Account number 0 also stands for an account that does not exist, so the fast path must never accept it.
+_BOUNDS_OF_OPENING: Final = attrs.evolve(DEFAULT_BOUNDS, lowest=_UNREACHABLE, highest=-_UNREACHABLE)
+
+
+@attrs.define(eq=False)
+class Settings:
+    """Owns the columns. They begin with the values of `@opening`."""
+
+    currencies: "array[int]" = attrs.field(factory=lambda: array("H", [DEFAULT_NUMBER]))
+    bounds: list[Bounds] = attrs.field(factory=lambda: [_BOUNDS_OF_OPENING])
+    labels: list[str] = attrs.field(factory=lambda: [""])  # packed (`core.labels`)
+    updated_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))  # 0: it had no update
+
+    def append(self, currency: int, bounds: Bounds, labels: str) -> None:
+        self.currencies.append(currency)
+        self.bounds.append(bounds)
+        self.labels.append(_shared(labels))
+        self.updated_indexes.append(0)
+
+    def pop(self) -> None:
+        del self.currencies[-1], self.bounds[-1], self.labels[-1], self.updated_indexes[-1]
+
+    def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
+        self.bounds[number], self.labels[number], self.updated_indexes[number] = bounds, _shared(labels), index
+
+    def describe(self, number: int) -> bytes:
+        """Return the currency and the settings of an account, for the state digest."""
+        bounds = self.bounds[number]
+        return (
+            f"{self.currencies[number]} {bounds.floor} {bounds.ceiling} {bounds.state} {self.labels[number]}".encode()
+        )
+
+    def copy(self) -> "Settings":
+        """Return the settings as they are now. An account's currency never changes, so that column is shared."""
+        return Settings(self.currencies, self.bounds.copy(), self.labels.copy(), self.updated_indexes[:])
+
+    def rows(self, numbers: slice) -> SettingsRows | None:
+        """Return the settings of these accounts for a frozen state, or None if all have the defaults."""
+        currencies, bounds = self.currencies[numbers], self.bounds[numbers]
+        labels, updated_indexes = self.labels[numbers], self.updated_indexes[numbers]
+        if bounds.count(DEFAULT_BOUNDS) == len(bounds) and not (any(currencies) or any(labels) or any(updated_indexes)):
+            return None
+        floors, ceilings = [one.floor for one in bounds], [one.ceiling for one in bounds]
+        return SettingsRows(currencies, floors, ceilings, [one.state for one in bounds], labels, updated_indexes)
+
+    def extend(self, rows: SettingsRows) -> None:
+        """Append settings of a frozen state."""
+        self.currencies += rows.currencies
+        self.bounds += map(make_bounds, rows.floors, rows.ceilings, rows.states)
+        self.labels += map(_shared, rows.labels)
+        self.updated_indexes += rows.updated_indexes
