@@ -1,8 +1,8 @@
 """The file of callers: who they are, what they may do, and how they prove who they are.
 
     [web]                                  # the name of the caller
-    role = "teller"                        # reader, teller, operator or admin (roles.py)
-    accounts = ["fees"]                    # a teller's: it may transfer out of these
+    role = "teller"                        # reader, teller, manager, operator or admin (roles.py)
+    accounts = ["fees"]                    # of a teller or manager: it may transfer out of these
     prefixes = ["shop-"]                   # and out of those whose ids begin so
     token = "sha256:9f86d08..."            # the hash of its token
 
@@ -19,7 +19,7 @@ from typing import Final
 
 import attrs
 
-from bankd.auth.roles import Rights, Role
+from bankd.auth.roles import WITH_ACCOUNTS, Rights, Role
 from bankd.errors import ConfigInvalid
 from bankd.types import AccountId
 
@@ -100,8 +100,8 @@ def _faults(name: str, body: object) -> Iterator[str]:
         texts = body.get(key, [])
         if not isinstance(texts, list) or not all(isinstance(text, str) and text for text in texts):
             yield f'[{name}] {key}: is not a list of texts (as in ["shop"])'
-        elif texts and body.get("role") != Role.TELLER.value:
-            yield f"[{name}] {key}: is for tellers only (remove it)"
+        elif texts and body.get("role") not in [role.value for role in WITH_ACCOUNTS]:
+            yield f"[{name}] {key}: is for tellers and managers only (remove it)"
     if not isinstance(token := body.get("token", ""), str) or (token and not _HASH.fullmatch(token)):
         yield f"[{name}] token: is no hash of a token (bankd token add makes one)"
     for key in body.keys() - set(_KEYS):
@@ -111,7 +111,7 @@ def _faults(name: str, body: object) -> Iterator[str]:
 def _caller(name: str, body: Mapping[str, object]) -> Caller:
     """Of a body without faults."""
     accounts, prefixes = ([str(text) for text in _list(body.get(key))] for key in ("accounts", "prefixes"))
-    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), tuple(prefixes))
+    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), tuple(prefixes), name)
     return Caller(name, rights, str(body.get("token", "")))
 
 

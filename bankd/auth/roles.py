@@ -3,12 +3,14 @@
 | role | may |
 |---|---|
 | reader | read accounts, transfers and the state of the nodes |
-| teller | the same, and transfer money out of its accounts |
+| teller | the same, and transfer money out of its accounts, open them with the balance 0, check them and label them |
+| manager | what a teller may, and set the floor, ceiling and state of its accounts, and force transfers out of them |
 | operator | what a reader may, and manage members, leadership, snapshots and the cluster version |
-| admin | everything |
+| admin | everything; only an admin adds currencies |
 
-A teller's accounts are named one by one, or by the beginning of their ids. To open an account is a transfer out of
-`@opening` (K7), also without an opening balance, so a teller needs that account for it.
+The accounts of a teller or manager are named one by one, or by the beginning of their ids. An opening balance is a
+transfer out of `@opening` (K7), so it needs that account. A caller that has it may open any account. A teller may not
+lower a floor, because that creates money.
 
 A refusal is the same for every cause (K17): it does not tell whether an account exists.
 """
@@ -19,9 +21,9 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransfers
+from bankd.core.ledger.commands import Command, CreateAccount, Leg, SubmitTransactions, SubmitTransfers
 from bankd.errors import Code, Refusal
-from bankd.types import OPENING_ACCOUNT, AccountId
+from bankd.types import OPENING_ACCOUNT, AccountId, LegKind
 from bankd.wire.methods import METHODS, WRITES, Method
 
 
@@ -31,24 +33,30 @@ class Role(Enum):
 
     READER = "reader"
     TELLER = "teller"
+    MANAGER = "manager"
     OPERATOR = "operator"
     ADMIN = "admin"
 
 
 ALL: Final = frozenset(Role)
-TELLERS: Final = frozenset({Role.TELLER, Role.ADMIN})
+WITH_ACCOUNTS: Final = (Role.TELLER, Role.MANAGER)  # their writes are limited to their accounts
+TELLERS: Final = frozenset({*WITH_ACCOUNTS, Role.ADMIN})
 OPERATORS: Final = frozenset({Role.OPERATOR, Role.ADMIN})
 
 ALLOWED: Final[Mapping[int, Set[Role]]] = {  # by method
     Method.CREATE_ACCOUNT: TELLERS,
     Method.TRANSFER: TELLERS,
     Method.SUBMIT_TRANSFERS: TELLERS,
+    Method.SUBMIT_TRANSACTIONS: TELLERS,
     Method.GET_BALANCE: ALL,
     Method.GET_ACCOUNT: ALL,
     Method.LIST_ACCOUNTS: ALL,
     Method.LIST_TRANSFERS: ALL,
     Method.LIST_CHANGES: ALL,
     Method.GET_TRANSFER_STATUS: ALL,
+    Method.GET_TRANSACTION: ALL,
+    Method.LIST_CURRENCIES: ALL,
+    Method.SUM_BALANCES: ALL,
     Method.GET_NODE_STATUS: ALL,
     Method.GET_MEMBERS: ALL,
     Method.GET_DIGEST: OPERATORS,
@@ -77,23 +85,31 @@ UNAUTHENTICATED: Final = Refusal(
 )
 PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "this caller may not make this call")
 
+_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "force"})  # values of a leg
+
 
 @attrs.frozen
 class Rights:
     """What one caller may do.
 
-    `accounts` and `prefixes` are a teller's; a prefix never means an account of the system.
+    `accounts` and `prefixes` are those of a teller or manager; a prefix never means an account of the system. `caller`
+    is the name that its writes are recorded under (K34), or empty if it has proved none.
     """
 
     role: Role
     accounts: frozenset[AccountId] = frozenset()
     prefixes: tuple[str, ...] = ()
+    caller: str = attrs.field(default="", eq=False)
+
+    def has(self, account: AccountId) -> bool:
+        """Whether this is one of the caller's accounts."""
+        return account in self.accounts or (account.startswith(self.prefixes) and not account.startswith("@"))
 
 
 def check_call(rights: Rights | None, method: int, command: Command | None = None) -> Refusal | None:
     """Return why a caller may not make this call, or None if it may. `rights` is None for an unknown caller.
 
-    `command` is what a write asks for. One row that is not allowed refuses the whole batch.
+    `command` is what a write asks for. One row or leg that is not allowed refuses the whole request.
     """
     if rights is None:
         return UNAUTHENTICATED
@@ -103,7 +119,15 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
         return PERMISSION_DENIED
     if method not in WRITES or rights.role is Role.ADMIN:
         return None
-    return None if all(_may_debit(rights, account) for account in _sources(command)) else PERMISSION_DENIED
+    return None if _may_write(rights, command) else PERMISSION_DENIED
+
+
+def unforced_accounts(rights: Rights, command: Command) -> Set[AccountId]:
+    """Return the accounts of forced transfers whose rules this caller may not skip (K29). The write must be allowed."""
+    if rights.role is not Role.MANAGER or not isinstance(command, SubmitTransactions):
+        return frozenset()
+    targets = {leg.target for one in command.transactions for leg in one.legs if "force" in leg.values}
+    return {target for target in targets if not rights.has(target)}
 
 
 def check_page(rights: Rights | None, path: str) -> Refusal | None:
@@ -119,16 +143,24 @@ def check_page(rights: Rights | None, path: str) -> Refusal | None:
     return None if rights.role in roles else PERMISSION_DENIED
 
 
-def _sources(command: Command | None) -> Set[AccountId]:
-    """The accounts that a write takes money from."""
+def _may_write(rights: Rights, command: Command | None) -> bool:
     match command:
-        case CreateAccount():
-            return {OPENING_ACCOUNT}
         case SubmitTransfers():
-            return set(command.sources)
+            return all(map(rights.has, set(command.sources)))
+        case SubmitTransactions():
+            return all(_may_run(rights, leg) for one in command.transactions for leg in one.legs)
+        case CreateAccount():
+            return rights.has(OPENING_ACCOUNT) or (command.initial_balance == 0 and rights.has(command.account))
         case _:
             raise AssertionError(f"{command!r} is no write that a client can ask for")
 
 
-def _may_debit(rights: Rights, account: AccountId) -> bool:
-    return account in rights.accounts or (account.startswith(rights.prefixes) and not account.startswith("@"))
+def _may_run(rights: Rights, leg: Leg) -> bool:
+    """Whether a teller or manager may send this leg. Its `source` is the account that pays, or its only one."""
+    if leg.kind is LegKind.CURRENCY:
+        return False
+    is_for_managers = not _OF_MANAGERS.isdisjoint(leg.values)
+    if rights.has(leg.source):
+        return not is_for_managers or rights.role is Role.MANAGER
+    has_settings = is_for_managers or "account_labels" in leg.values
+    return leg.kind is LegKind.OPEN and not has_settings and rights.has(OPENING_ACCOUNT)

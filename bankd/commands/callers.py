@@ -77,10 +77,12 @@ def declare_token(parser: Parser) -> None:
         default=Path("tokens.toml"),
         help="what auth.tokens names; default: tokens.toml",
     )
-    flags.add_argument("--role", choices=("reader", "teller", "operator", "admin"), help="what a new caller may do")
+    flags.add_argument(
+        "--role", choices=("reader", "teller", "manager", "operator", "admin"), help="what a new caller may do"
+    )
     flags.add_argument(
         "--account", metavar="ID", dest="accounts", action="append", default=[],
-        help="an account that a teller may transfer out of; may be repeated",
+        help="an account that a teller or manager may transfer out of; may be repeated",
     )  # fmt: skip
     flags.add_argument(
         "--prefix", metavar="TEXT", dest="prefixes", action="append", default=[],
@@ -103,7 +105,7 @@ def token(options: argparse.Namespace) -> int:
     if options.action == "revoke":
         return tokens.revoke(options.file, options.name)
     if options.role is None:
-        raise UsageError("--role is missing: reader, teller, operator or admin (see bankd token --help)")
+        raise UsageError("--role is missing: reader, teller, manager, operator or admin (see bankd token --help)")
     return tokens.add(
         options.file,
         options.name,

@@ -39,6 +39,10 @@ SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {
         "ListAccounts": Method.LIST_ACCOUNTS,
         "ListTransfers": Method.LIST_TRANSFERS,
         "ListChanges": Method.LIST_CHANGES,
+        "SubmitTransactions": Method.SUBMIT_TRANSACTIONS,
+        "GetTransaction": Method.GET_TRANSACTION,
+        "ListCurrencies": Method.LIST_CURRENCIES,
+        "SumBalances": Method.SUM_BALANCES,
     },
 }
 

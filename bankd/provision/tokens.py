@@ -13,13 +13,20 @@ from pathlib import Path
 from typing import Final
 
 from bankd.auth.callers import FILE_BYTES_MAX, NAME, TOKEN_BYTES, Callers, hash_token, make_token, parse_callers
+from bankd.auth.roles import WITH_ACCOUNTS, Role
 from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit, FileUnusable
 from bankd.file_errors import read_small_file
 from bankd.temporary import replace_files, replacing, write_new_files
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"
+MANAGER_NOTE: Final = (
+    "note: a manager can create money, by lowering a floor or forcing a transfer\n"
+    f"note: a bankd from before cluster version {TRANSACTIONS_SINCE} refuses the whole file now "
+    "(if the cluster is older, run bankctl cluster upgrade before you copy it)\n"
+)
 
 
 def add(
@@ -42,8 +49,8 @@ def add(
     """
     if not NAME.fullmatch(name):
         raise UsageError(f'{name!r} is not a name (1 to 64 letters, digits, ".", "_", "-")')
-    if (accounts or prefixes) and role != "teller":
-        raise UsageError("--account and --prefix are for tellers (add --role teller)")
+    if (accounts or prefixes) and Role(role) not in WITH_ACCOUNTS:
+        raise UsageError("--account and --prefix are for tellers and managers (add --role teller)")
     if token_file is not None and not has_token:
         raise UsageError("--token-file is for a token (leave out --no-token)")
     text, callers = _read(file, missing_ok=True)
@@ -64,6 +71,8 @@ def add(
         elif token:
             _print_token(token, name)
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
+    if Role(role) is Role.MANAGER:
+        tell(MANAGER_NOTE)
     return Exit.OK
 
 

@@ -18,7 +18,7 @@ import attrs
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind, Tracer, set_span_in_context
 
-from bankd.core.ledger.commands import AccountCreated, TransfersDone
+from bankd.core.ledger.commands import AccountCreated, TransactionsDone, TransfersDone
 from bankd.core.raft.messages import AppendRequest, AppendResponse, Entry
 from bankd.core.raft.ready import RoleChanged
 from bankd.core.replica.effects import Effects
@@ -154,7 +154,14 @@ class NodeSpans:
             set_outcome(span, answer.code, answer.reason, is_server=True)
         else:
             set_outcome(span, Code.OK, "", is_server=True)
-        if isinstance(answer, AccountCreated | TransfersDone):
-            span.set_attribute(LOG_INDEX, answer.index)
-            self.log.add_call(set_span_in_context(span, Context()), answer.index, began_ns)
+        if index := _log_index(answer):
+            span.set_attribute(LOG_INDEX, index)
+            self.log.add_call(set_span_in_context(span, Context()), index, began_ns)
         span.end()
+
+
+def _log_index(answer: object) -> LogIndex:
+    """Return the log index in the outcome of a write, or else 0. Of several transactions the latest one counts."""
+    if isinstance(answer, TransactionsDone):
+        return max(outcome.index for outcome in answer.outcomes)
+    return answer.index if isinstance(answer, AccountCreated | TransfersDone) else LogIndex(0)

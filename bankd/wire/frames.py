@@ -63,12 +63,15 @@ class FrameKind(IntEnum):
     PONG = 9
     GOAWAY = 10  # asks for no new requests on this connection
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
+    CHECKED = 12  # between peers, a write with its origin (origins.py); only for nodes with Feature.TRANSACTIONS
 
 
 # Those of every call. Python 3.11 finds a global several times as fast as a member of an enum.
 REQUEST: Final = FrameKind.REQUEST
 RESPONSE: Final = FrameKind.RESPONSE
 ITEM: Final = FrameKind.ITEM
+TRACE: Final = FrameKind.TRACE
+CHECKED: Final = FrameKind.CHECKED
 
 _KINDS: Final[Mapping[int, FrameKind]] = {int(kind): kind for kind in FrameKind}
 

@@ -2,21 +2,22 @@
 
 import pytest
 
-from bankd.auth.roles import ALLOWED, PERMISSION_DENIED, UNAUTHENTICATED, Rights, Role, check_call
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
-from bankd.types import AccountId
+from bankd.auth.roles import ALLOWED, PERMISSION_DENIED, UNAUTHENTICATED, Rights, Role, check_call, unforced_accounts
+from bankd.core.ledger.commands import CreateAccount, Leg, SubmitTransactions, SubmitTransfers, Transaction
+from bankd.types import AccountId, LegKind
 from bankd.wire.methods import WRITES, Method
 
 BETWEEN_NODES = {Method.NONE, Method.RAFT, Method.MESH}
 CALLS = sorted(set(Method) - BETWEEN_NODES)
 
-# r: reader, t: teller, o: operator, a: admin. A new call needs a line here and in the table.
+# r: reader, t: teller, m: manager, o: operator, a: admin. A new call needs a line here and in the table.
 MAY = {
-    "CREATE_ACCOUNT": "ta", "GET_BALANCE": "rtoa", "TRANSFER": "ta", "GET_TRANSFER_STATUS": "rtoa",
-    "SUBMIT_TRANSFERS": "ta", "GET_ACCOUNT": "rtoa", "LIST_ACCOUNTS": "rtoa", "LIST_TRANSFERS": "rtoa",
-    "LIST_CHANGES": "rtoa", "GET_NODE_STATUS": "rtoa",
+    "CREATE_ACCOUNT": "tma", "GET_BALANCE": "rtmoa", "TRANSFER": "tma", "GET_TRANSFER_STATUS": "rtmoa",
+    "SUBMIT_TRANSFERS": "tma", "GET_ACCOUNT": "rtmoa", "LIST_ACCOUNTS": "rtmoa", "LIST_TRANSFERS": "rtmoa",
+    "LIST_CHANGES": "rtmoa", "GET_NODE_STATUS": "rtmoa", "SUBMIT_TRANSACTIONS": "tma", "GET_TRANSACTION": "rtmoa",
+    "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
-    "GET_MEMBERS": "rtoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa",
+    "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa",
 }  # fmt: skip
 
 
@@ -62,7 +63,8 @@ COMMANDS = [
     (transfers("fees-2"), False),
     (transfers("@opening"), False),
     (CreateAccount(AccountId("shop-3"), 5), False),
-    (CreateAccount(AccountId("shop-3"), 0), False),
+    (CreateAccount(AccountId("shop-3"), 0), True),
+    (CreateAccount(AccountId("rich"), 0), False),
 ]
 
 
@@ -70,6 +72,57 @@ COMMANDS = [
 def test_teller_transfers_only_out_of_its_accounts(command, allowed):
     method = Method.CREATE_ACCOUNT if isinstance(command, CreateAccount) else Method.SUBMIT_TRANSFERS
     assert check_call(TELLER, method, command) == (None if allowed else PERMISSION_DENIED)
+
+
+def leg(kind, source="", target="", **values):
+    return Leg(LegKind(kind), source, target, int(bool(target)), values)
+
+
+def transactions(*legs):
+    """The legs come last in the last transaction."""
+    allowed = leg("transfer", "shop-1", "rich")
+    return SubmitTransactions([Transaction("t1", [allowed]), Transaction("t2", [allowed, *legs])])
+
+
+# All of these callers have the prefix "shop-". t: a teller, o: one that has `@opening`, too, m: a manager.
+LEGS = [
+    (leg("transfer", "shop-1", "rich", up_to=True, sweep=True), "tom"),
+    (leg("transfer", "rich", "shop-1"), ""),
+    (leg("transfer", "shop-1", "rich", force=True), "m"),
+    (leg("transfer", "rich", "shop-1", force=True), ""),
+    (leg("open", "shop-2", currency="JPY", exist_ok=True, account_labels="a\x1fb"), "tom"),
+    (leg("open", "new", currency="JPY"), "o"),
+    (leg("open", "new", account_labels="a\x1fb"), ""),
+    (leg("update", "shop-1", account_labels="a\x1fb"), "tom"),
+    (leg("update", "rich", account_labels="a\x1fb"), ""),
+    (leg("check", "shop-1", balance_min=0), "tom"),
+    (leg("check", "rich", balance_min=0), ""),
+    (leg("currency", currency="JPY", exponent=0), ""),
+    *[
+        (leg(kind, account, **setting), may)
+        for kind in ("open", "update")
+        for setting in ({"floor": 0}, {"ceiling": 0}, {"state": "open"})
+        for account, may in (("shop-2", "m"), ("rich", ""))
+    ],
+]
+
+
+@pytest.mark.parametrize(("asked", "may"), LEGS, ids=str)
+def test_each_leg_needs_its_account_and_its_role(asked, may):
+    callers = {
+        "t": Rights(Role.TELLER, prefixes=("shop-",)),
+        "o": Rights(Role.TELLER, frozenset({"@opening"}), ("shop-",)),
+        "m": Rights(Role.MANAGER, prefixes=("shop-",)),
+        "a": Rights(Role.ADMIN),
+    }
+    found = {name: check_call(one, Method.SUBMIT_TRANSACTIONS, transactions(asked)) for name, one in callers.items()}
+    assert found == {name: None if name in may + "a" else PERMISSION_DENIED for name in callers}
+
+
+def test_force_skips_only_the_rules_of_the_accounts_of_a_manager():  # K29
+    forced = transactions(*[leg("transfer", "shop-1", target, force=True) for target in ("shop-2", "fees", "tax")])
+    assert unforced_accounts(Rights(Role.MANAGER, frozenset({"fees"}), ("shop-",)), forced) == {"tax"}
+    assert not unforced_accounts(Rights(Role.ADMIN), forced)
 
 
 def test_teller_without_accounts_transfers_nothing():

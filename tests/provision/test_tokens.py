@@ -28,6 +28,14 @@ def test_new_token_is_printed_once_and_works(capsys):
     assert token not in text
 
 
+def test_new_manager_comes_with_its_two_dangers(capsys):
+    assert main(["token", "add", "risk", "--role", "manager", "--prefix", "shop-"]) == 0
+    notes = capsys.readouterr().err
+    assert "can create money" in notes
+    assert "bankctl cluster upgrade" in notes
+    assert parse_callers(FILE.read_text(), "").by_name["risk"].rights == Rights(Role.MANAGER, prefixes=("shop-",))
+
+
 def test_token_goes_to_a_new_file_that_only_its_owner_reads(capsys):
     words = ["--role", "reader", "--token-file", "web.token"]
     assert main(["token", "add", "web", *words]) == 0
@@ -72,12 +80,12 @@ def test_comment_above_the_next_caller_stays():
 
 REFUSED = [
     (["list"], "FILE_UNUSABLE: tokens.toml does not exist (bankd token add makes it; --file names another one)"),
-    (["add", "web"], "USAGE: --role is missing: reader, teller, operator or admin (see bankd token --help)"),
+    (["add", "web"], "USAGE: --role is missing: reader, teller, manager, operator or admin (see bankd token --help)"),
     (["add"], "USAGE: add needs the name of a caller (see bankd token --help)"),
     (["add", "a b", "--role", "admin"], 'USAGE: \'a b\' is not a name (1 to 64 letters, digits, ".", "_", "-")'),
     (
         ["add", "a", "--role", "admin", "--account", "x"],
-        "USAGE: --account and --prefix are for tellers (add --role teller)",
+        "USAGE: --account and --prefix are for tellers and managers (add --role teller)",
     ),
 ]
 

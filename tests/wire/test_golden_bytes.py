@@ -17,6 +17,7 @@ from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
+from bankd.wire.origins import join_checked, origin_of
 from bankd.wire.raft_codec import encode_message
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import Write, decode_request
@@ -42,7 +43,7 @@ def vectors():
     append = AppendRequest("n2", "n1", 3, 8, 2, 8, (noop,))
     trace = wire_pb2.TraceContext(traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
     goaway = wire_pb2.Goaway(reason="shutting down").SerializeToString()
-    method = Method.SUBMIT_TRANSFERS
+    method, checked = Method.SUBMIT_TRANSFERS, join_checked(origin_of("web"), submit)
     return {
         "hello": encode_hello(Hello(PeerRole.CLIENT, cluster="main", software="example 1.0")),
         "request": encode_frame(FrameKind.REQUEST, method, CALL_ID, submit, flags=FLAG_HOPPED, deadline_ms=1500),
@@ -55,6 +56,7 @@ def vectors():
         "pong": encode_frame(FrameKind.PONG, Method.NONE, 7, b"beat"),
         "goaway": encode_frame(FrameKind.GOAWAY, Method.NONE, 0, goaway),
         "trace": encode_frame(FrameKind.TRACE, Method.NONE, CALL_ID, trace.SerializeToString()),
+        "checked": encode_frame(FrameKind.CHECKED, method, CALL_ID, checked, flags=FLAG_HOPPED, deadline_ms=1500),
     }
 
 

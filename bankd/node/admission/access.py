@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from bankd.auth.callers import FILE_BYTES_MAX, Callers, hash_token, parse_callers
+from bankd.auth.callers import FILE_BYTES_MAX, NAME, Callers, hash_token, parse_callers
 from bankd.auth.roles import UNAUTHENTICATED, Rights, Role
 from bankd.config import Config
 from bankd.core.versions import CALLS_CHECKED_SINCE
@@ -124,12 +124,13 @@ class Access:
         if not self._path:
             return None
         name = self._name_of_client(owner)
+        unlisted = Rights(Role.ADMIN, caller=name) if NAME.fullmatch(name) else EVERYTHING
 
         def look_up() -> Rights | None:
             caller = self._callers.with_hash(token) if token else self._callers.by_name.get(name)
             if caller is not None:
                 return caller.rights
-            return None if token or self.mode is AuthMode.REQUIRED else EVERYTHING
+            return None if token or self.mode is AuthMode.REQUIRED else unlisted
 
         return look_up
 

@@ -1,12 +1,21 @@
 """Calls that wait for an answer: where the answer goes, and about how long it will be."""
 
 import logging
+from collections.abc import Mapping
 from typing import Final
 
 import trio
 
 from bankd.auth.roles import check_call
-from bankd.core.ledger.queries import ListAccounts, ListChanges, ListTransfers
+from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.queries import (
+    GetTransaction,
+    ListAccounts,
+    ListChanges,
+    ListCurrencies,
+    ListTransfers,
+    SumBalances,
+)
 from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
@@ -19,10 +28,13 @@ from bankd.wire.snapshot_codec import PART_BYTES_MAX
 log = logging.getLogger("bankd.node.calls")
 
 ANSWER_BYTES: Final = 128  # the size of most answers, with their frame
-RECORD_BYTES_MAX: Final = 192  # the size of an account on a page: its id takes 128 at most
-TRANSFER_BYTES: Final = 256  # the size of most transfers in a history; texts may make them four times as long
+ACCOUNT_BYTES: Final = 192  # the size of most accounts on a page; labels may make them five times as long
+TRANSFER_BYTES: Final = 256  # the size of most transfers in a history; texts may make them nine times as long
 # A batch is so many times larger than its answer, which takes a byte a row, and more for refused rows.
 WRITE_SHRINKS: Final = 16
+OUTCOME_BYTES: Final = 32  # the size of most outcomes of a transaction
+# Most answers to these are short, but one may have a thousand legs or currencies.
+_UNPAGED_BYTES: Final[Mapping[type, int]] = {GetTransaction: 16 * 1024, ListCurrencies: 4096, SumBalances: 8192}
 
 
 @frozen
@@ -63,13 +75,15 @@ class InternalCall:
 def answer_bytes(request: Request) -> int:
     """Estimate the length of an answer. The sum limits how much one connection may ask for at a time."""
     if isinstance(request, Write):
+        if isinstance(request.command, SubmitTransactions):
+            return ANSWER_BYTES + OUTCOME_BYTES * len(request.command.transactions)
         return ANSWER_BYTES + len(request.raw) // WRITE_SHRINKS
     if not isinstance(request, Read):
         return ANSWER_BYTES + PART_BYTES_MAX if isinstance(request, ReadSnapshot) else ANSWER_BYTES
     query = request.query
     if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
-        return ANSWER_BYTES
+        return _UNPAGED_BYTES.get(type(query), ANSWER_BYTES)
     # A watch mostly gets a single change, much later. It must not keep the connection from taking other calls.
     if request.wait_ms:
         return 1
-    return ANSWER_BYTES + query.limit * (RECORD_BYTES_MAX if isinstance(query, ListAccounts) else TRANSFER_BYTES)
+    return ANSWER_BYTES + query.limit * (ACCOUNT_BYTES if isinstance(query, ListAccounts) else TRANSFER_BYTES)

@@ -159,9 +159,7 @@ class PeerLink:
         if trace and self.peer_hello is not None and self.peer_hello.features & Feature.TRACE:
             sender.push(encode_frame(FrameKind.TRACE, Method.NONE, call_id, trace))
         if not sender.push(
-            encode_frame(
-                FrameKind.REQUEST, frame.method, call_id, frame.body, flags=flags, deadline_ms=frame.deadline_ms
-            )
+            encode_frame(frame.kind, frame.method, call_id, frame.body, flags=flags, deadline_ms=frame.deadline_ms)
         ):
             self._forwarded.take(call_id)
             return refusals.not_leader(self.peer)

@@ -32,9 +32,10 @@ from bankd.node.io.receiver import Reader
 from bankd.node.io.sender import FrameSender
 from bankd.node.tasks.session import IncomingCall, Session
 from bankd.types import NodeId
-from bankd.wire.frames import FLAG_SKIPPED, ITEM, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
+from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import RAFT, Method
+from bankd.wire.origins import split_checked
 from bankd.wire.raft_codec import decode_message
 
 TURN_REQUESTS_MAX: Final = 64  # after so many, other callers have their turn; most calls take some 20 microseconds
@@ -107,18 +108,22 @@ class Connection:
             if frame.kind is ITEM and frame.method == RAFT and self.peer is not None:
                 message = decode_message(frame.body, sender=self.peer, to=self._node.identity.node_id)
                 self._received.messages.append(Received(message))
-            elif frame.kind is not REQUEST and (frame.kind is not FrameKind.TRACE or self._node.spans is None):
+            elif frame.kind is not REQUEST and not self._waits_for_turn(frame.kind):
                 self._take_other(frame)
             elif self.request_bytes <= FORWARDED_BYTES_MAX:
                 self._requests.append(frame)
                 self.request_bytes += len(frame.body)
-            elif frame.kind is REQUEST:
+            elif frame.kind is not TRACE:
                 self._session.refuse(self._call_in(frame), refusals.overloaded())
         self._received.unsent[self.sender] = None
         if self.peer is None:  # a client is read only in its turn
             self._take_requests()
         elif self._requests and not were_waiting and not self._received.turns.do_now(self._take_requests):
             self._reader.post(self._take_requests)
+
+    def _waits_for_turn(self, kind: FrameKind) -> bool:
+        """Whether a frame of another kind than REQUEST is handled with the requests. No client may name an origin."""
+        return self.peer is not None if kind is CHECKED else kind is TRACE and self._node.spans is not None
 
     def _take_other(self, frame: Frame) -> None:
         match frame.kind:
@@ -140,7 +145,7 @@ class Connection:
                 break
             frame = self._requests.popleft()
             self.request_bytes -= len(frame.body)
-            if frame.kind is not REQUEST:
+            if frame.kind is TRACE:
                 self._trace = frame
             elif frame.flags & FLAG_SKIPPED:
                 denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
@@ -175,4 +180,7 @@ class Connection:
 
     def _call_in(self, frame: Frame) -> IncomingCall:
         trace = self._trace.body if self._trace is not None and self._trace.call_id == frame.call_id else None
-        return IncomingCall(frame.method, frame.call_id, frame.body, frame.deadline_ms, trace, frame.flags)
+        if frame.kind is REQUEST:
+            return IncomingCall(frame.method, frame.call_id, frame.body, frame.deadline_ms, trace, frame.flags)
+        origin, body = split_checked(frame.body)
+        return IncomingCall(frame.method, frame.call_id, body, frame.deadline_ms, trace, frame.flags, origin)

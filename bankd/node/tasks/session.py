@@ -5,6 +5,7 @@ log, traces and counters apply to both protocols. `Session.take` refuses a call,
 in the node's receiver, which submits the calls of all sessions to the loop together.
 
 A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
+The name of an authenticated caller goes beside them, as the origin of its write (wire/origins.py).
 """
 
 from typing import Final
@@ -13,20 +14,23 @@ import attrs
 import trio
 
 from bankd.auth.limits import Places
-from bankd.auth.roles import ADMINISTRATIVE, Rights, Role, check_call
+from bankd.auth.roles import ADMINISTRATIVE, Rights, check_call
 from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
+from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
 from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail, Note
+from bankd.node.admission.writes import authorize_write
 from bankd.node.driver.calls import PendingCall, answer_bytes
 from bankd.node.driver.node import SHUTTING_DOWN, Node
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.replies import Replies
 from bankd.types import NodeId, frozen
-from bankd.wire.frames import FLAG_HOPPED, REQUEST, Frame
+from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
 from bankd.wire.methods import WRITES
+from bankd.wire.origins import join_checked
 from bankd.wire.requests import (
     ChangeMembers,
     GetDigest,
@@ -55,6 +59,7 @@ class IncomingCall:
     deadline_ms: int  # how long the caller waits; 0 if it does not say
     trace: bytes | None = None  # the caller's trace context, if it has sent one
     flags: int = 0  # those of its frame, which are forwarded with it
+    origin: bytes = b""  # of a write that a peer has checked
 
 
 @attrs.define(eq=False)
@@ -84,7 +89,10 @@ class Session:
           ProtocolError: its trace is malformed.
         """
         node, replies = self._node, self.replies
-        request = denied or (None if self._rights is None else self._authorize(call, self._rights()))
+        request: Request | Refusal | None = denied
+        origin = call.origin
+        if denied is None and self._rights is not None:
+            request, origin = self._authorize(call, self._rights())
         if self.peer is not None and self.peer not in node.book.addresses:
             # The peer has a node's certificate but is no member, so no member has checked the call.
             self.refuse(call, refusals.not_leader(node.replica.raft.leader_id))
@@ -98,10 +106,12 @@ class Session:
         elif self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
             self.refuse(call, node.rates.refusal)
         elif call.method in LEADER_ONLY and not node.replica.leads:
-            self._forward(call)
+            self._forward(call, origin)
         elif (refusal := (places := node.places_for(call.method)).check(replies.caller)) is not None:
             self.refuse(call, refusal)
-        elif isinstance(request := request or decode_request(call.method, call.body, node.replica.versions), Refusal):
+        elif isinstance(
+            request := request or decode_request(call.method, call.body, node.replica.versions, origin), Refusal
+        ):
             self.refuse(call, request)
         else:
             self._submit(self._admit(call, request, places), int((now_s + _deadline_s(call)) * 1e9))
@@ -115,20 +125,30 @@ class Session:
             note(refusal)
         self._node.refuse(self.replies, call.call_id, call.method, refusal)
 
-    def _authorize(self, call: IncomingCall, rights: Rights | None) -> Request | Refusal | None:
-        """Return why the client may not make this call. Otherwise return its request if that had to be decoded."""
-        if rights is None or rights.role is not Role.TELLER or call.method not in WRITES:
-            return check_call(rights, call.method)
-        request = decode_request(call.method, call.body, self._node.replica.versions)
-        return check_call(rights, call.method, request.command) or request if isinstance(request, Write) else request
+    def _authorize(self, call: IncomingCall, rights: Rights | None) -> tuple[Request | Refusal | None, bytes]:
+        """Return why the client may not make this call, or else its request if that is decoded. Return its origin."""
+        if rights is None or call.method not in WRITES:
+            return check_call(rights, call.method), b""
+        replica = self._node.replica
+        versions = replica.versions
+        if not replica.leads:  # a follower may not have heard of a raise yet, so the leader decides what is too new
+            versions = versions_under(versions.newest, versions.newest)
+        return authorize_write(rights, call.method, call.body, versions)
 
-    def _forward(self, call: IncomingCall) -> None:
-        """Forward a call to the leader, or refuse it if that is not possible."""
+    def _forward(self, call: IncomingCall, origin: bytes) -> None:
+        """Forward a call to the leader, or refuse it if that is not possible.
+
+        The origin goes to every leader that knows origins, because the cluster version may be raised before the call
+        arrives. An older leader records no callers, and gets no transactions.
+        """
         link, (note, trace) = self._node.leader_link, self._follow(call)
         leader, was_forwarded = None if link is None else link.peer_hello, bool(call.flags & FLAG_HOPPED)
         refusal = check_forwarding(self._node.replica, leader, call.method, call.body, was_forwarded=was_forwarded)
         if refusal is None and link is not None:
-            frame = Frame(REQUEST, call.flags, call.method, call.deadline_ms, call.call_id, call.body)
+            kind, body = REQUEST, call.body
+            if origin and leader is not None and leader.cluster_version_max >= TRANSACTIONS_SINCE:
+                kind, body = CHECKED, join_checked(origin, body)
+            frame = Frame(kind, call.flags, call.method, call.deadline_ms, call.call_id, body)
             refusal = link.forward(frame, self.replies, trio.current_time() + _deadline_s(call), note, trace)
             self._node.receiver.unsent[link] = None
         if refusal is not None:

@@ -40,10 +40,14 @@ def certificates(tmp_path):
 
 @pytest.fixture
 def tokens(tmp_path):
-    """A caller for each role. The teller may pay from `mine`, and has a certificate, too."""
+    """A caller for each role. The teller may pay from `mine`, and has a certificate, too.
+
+    The manager has the accounts that begin with `shop-`.
+    """
     lines = [f'[{role.value}]\nrole = "{role.value}"\ntoken = "{hash_token(TOKENS[role])}"\n' for role in Role]
     file = tmp_path / "tokens.toml"
-    file.write_text("".join(lines).replace('role = "teller"\n', 'role = "teller"\naccounts = ["mine"]\n'))
+    text = "".join(lines).replace('role = "teller"\n', 'role = "teller"\naccounts = ["mine"]\n')
+    file.write_text(text.replace('role = "manager"\n', 'role = "manager"\nprefixes = ["shop-"]\n'))
     return file
 
 

@@ -1,0 +1,34 @@
+"""Check a write against its caller's rights, and make the origin that goes with it (wire/origins.py).
+
+The write of a teller or manager must be decoded for that. That of an admin is not, so a follower forwards it unread.
+"""
+
+from bankd.auth.roles import WITH_ACCOUNTS, Rights, check_call, unforced_accounts
+from bankd.core.versions import Versions
+from bankd.errors import Refusal
+from bankd.wire.frames import REQUEST_BYTES_MAX
+from bankd.wire.origins import encode_origin, origin_of
+from bankd.wire.requests import Request, Write, decode_request, too_large
+
+
+def authorize_write(
+    rights: Rights, method: int, body: bytes, versions: Versions
+) -> tuple[Request | Refusal | None, bytes]:
+    """Return why the write is refused, or else its request if that is already decoded. Return its origin, too."""
+    origin = origin_of(rights.caller)
+    if rights.role not in WITH_ACCOUNTS:
+        return check_call(rights, method) or _check_size(len(body)), origin
+    request = decode_request(method, body, versions, origin)
+    if not isinstance(request, Write):
+        return request, origin
+    if (refusal := check_call(rights, method, request.command)) is not None:
+        return refusal, origin
+    if unforced := unforced_accounts(rights, request.command):
+        origin = encode_origin(rights.caller, unforced)
+        return _check_size(len(body) + len(origin)), origin  # the request must be decoded again, with this origin
+    return request, origin
+
+
+def _check_size(size_bytes: int) -> Refusal | None:
+    """A request and its origin must fit into one frame. The limit leaves room for a name, but not for many accounts."""
+    return too_large(size_bytes) if size_bytes > REQUEST_BYTES_MAX else None

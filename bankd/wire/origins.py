@@ -1,0 +1,45 @@
+"""Encode the origin of a write: who sent it, and which rules that caller may not skip (K29, K34).
+
+The node that checked the caller's rights makes the origin, and it stays beside the client's bytes all the way into the
+log. A follower sends both to the leader in one CHECKED frame, whose body is:
+
+    u32 length   of the origin, little-endian
+    origin       bankd.entry.v1.Origin
+    request      as the client sent it
+
+One frame has both, so the leader never gets a forced transfer without its restrictions. It is a kind of frame and not
+a flag, because an older follower forwards the flags of its clients unchecked.
+"""
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
+
+from bankd.errors import ProtocolError
+from bankd.pb.entry_pb2 import Origin
+
+_LENGTH_BYTES: Final = 4
+_NAMES_CACHED: Final = 1024  # as many as a node has clients
+
+
+def encode_origin(caller: str, unforced: Iterable[str]) -> bytes:
+    return Origin(caller=caller, unforced=sorted(unforced)).SerializeToString()
+
+
+@lru_cache(_NAMES_CACHED)
+def origin_of(caller: str) -> bytes:
+    """Return the origin of a write that has no restrictions. It is empty if the caller has no name."""
+    return encode_origin(caller, ())
+
+
+def join_checked(origin: bytes, request: bytes) -> bytes:
+    """Return the body of a CHECKED frame."""
+    return len(origin).to_bytes(_LENGTH_BYTES, "little") + origin + request
+
+
+def split_checked(body: bytes) -> tuple[bytes, bytes]:
+    """Return the origin and the request in the body of a CHECKED frame. Raises ProtocolError if it is too short."""
+    end = _LENGTH_BYTES + int.from_bytes(body[:_LENGTH_BYTES], "little")
+    if end > len(body):
+        raise ProtocolError(f"a CHECKED frame of {len(body)} bytes ends inside its origin")
+    return body[_LENGTH_BYTES:end], body[end:]
