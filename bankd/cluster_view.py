@@ -14,6 +14,7 @@ from bankd.status import ClockStatus, ClockVerdict, MemberStatus, NodeStatus
 from bankd.units import byte_size, format_money, rough_duration
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
+WRONG_SUMS_SHOWN: Final = 5  # so many currencies fit on a line
 
 Answer = tuple[str, NodeStatus | BankError]  # the address asked, and what came back
 
@@ -305,6 +306,14 @@ def check_leader(view: ClusterView) -> Check:
 
 
 def check_sum(view: ClusterView) -> Check:
+    """Nodes report the sum of each currency once the bank has one with a code."""
+    sums = [one for status in view.reached for one in status.sums or ()]
+    if wrong := list({one.currency: one for one in sums if one.imbalance}.values()):
+        shown = [format_money(one.imbalance, one.exponent, one.currency) for one in wrong[:WRONG_SUMS_SHOWN]]
+        more = ", and more" if len(wrong) > WRONG_SUMS_SHOWN else ""
+        return Check("sum", False, f"of the balances of a currency is not 0: {', '.join(shown)}{more}")
+    if sums and not view.imbalance:
+        return Check("sum", True, "of the balances is 0 in each currency")
     return Check("sum", view.imbalance == 0, f"of all balances is {format_money(view.imbalance)}")
 
 

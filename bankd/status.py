@@ -112,6 +112,17 @@ class ClockStatus:
 
 @json_result
 @attrs.frozen
+class CurrencySum:
+    """The sum of all balances of one currency, as a node last found it."""
+
+    currency: str  # its code; empty: the default currency, which has none yet
+    exponent: int
+    imbalance: int  # 0, or something is very wrong
+    accounts: int  # those of the system included
+
+
+@json_result
+@attrs.frozen
 class NodeStatus:
     cluster: str
     cluster_id: ClusterId
@@ -155,6 +166,8 @@ class NodeStatus:
     commit_p50_us: int = 0
     commit_p99_us: int = 0
     clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
+    # For each currency that an account has. None: no currency has a code, or the node is of an earlier version.
+    sums: tuple[CurrencySum, ...] | None = None
 
 
 @json_result

@@ -1,12 +1,16 @@
 """What operators ask of one node, both ways: status, members of the mesh and of the cluster, digest, leadership."""
 
+import re
 from collections.abc import Iterable
+from typing import Final
 
 from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.errors import ProtocolError
 from bankd.pb import cluster_pb2 as pb
 from bankd.status import (
     ClockStatus,
     ClusterVersion,
+    CurrencySum,
     DigestReport,
     LeadershipMoved,
     MembershipReport,
@@ -18,8 +22,10 @@ from bankd.status import (
     SecurityStatus,
     Shortage,
 )
-from bankd.types import NodeId
+from bankd.types import EXPONENT_MAX, NodeId
 from bankd.wire.protobuf import parse, to_message, to_value
+
+_SUM: Final = re.compile(r"-?[0-9]{1,40}")
 
 
 def encode_node_status(status: NodeStatus) -> bytes:
@@ -27,8 +33,9 @@ def encode_node_status(status: NodeStatus) -> bytes:
     security = None if status.security is None else to_message(pb.Security, status.security)
     shortages = [to_message(pb.Shortage, shortage) for shortage in status.shortages]
     clock = None if status.clock is None else to_message(pb.Clock, status.clock)
+    sums = [to_message(pb.CurrencySum, one, imbalance=str(one.imbalance)) for one in status.sums or ()]
     return to_message(
-        pb.NodeStatus, status, members=members, security=security, shortages=shortages, clock=clock
+        pb.NodeStatus, status, members=members, security=security, shortages=shortages, clock=clock, sums=sums
     ).SerializeToString()
 
 
@@ -45,7 +52,14 @@ def decode_node_status(body: bytes) -> NodeStatus:
         security=security if message.HasField("security") else None,
         shortages=tuple(to_value(Shortage, shortage) for shortage in message.shortages),
         clock=_clock_status(message.clock) if message.HasField("clock") else None,
+        sums=tuple(map(_currency_sum, message.sums)) or None,
     )
+
+
+def _currency_sum(message: pb.CurrencySum) -> CurrencySum:
+    if message.exponent > EXPONENT_MAX or not _SUM.fullmatch(message.imbalance):
+        raise ProtocolError("the sum of a currency is no amount")
+    return to_value(CurrencySum, message, imbalance=int(message.imbalance))
 
 
 def _clock_status(clock: pb.Clock) -> ClockStatus:

@@ -74,10 +74,10 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} calls per second fail with {{ $labels.result }}"
       - alert: BankImbalance
-        expr: bank_ledger_imbalance != 0
+        expr: bank_ledger_currency_imbalance != 0 or ignoring (currency) bank_ledger_imbalance != 0
         labels: {severity: critical}
         annotations:
-          summary: The balances on {{ $labels.instance }} do not add up to 0
+          summary: The balances {{ with $labels.currency }}in the currency {{ . }} {{ end }}on {{ $labels.instance }} do not add up to 0
       - alert: BankStateDiffers
         expr: increase(bank_digest_differences_total[1h]) > 0
         labels: {severity: critical}

@@ -1,15 +1,17 @@
 """What a node counts from its start on, for /metrics and its status. All other figures are read on request."""
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from typing import Final
 
 import attrs
 import trio
 
+from bankd.core.ledger.commands import TransactionsDone, TransfersDone
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.ready import Role, RoleChanged
 from bankd.http.histogram import Histogram
-from bankd.types import LogIndex, NodeId
+from bankd.status import CurrencySum
+from bankd.types import ROW_MALFORMED, LogIndex, NodeId, Reason
 from bankd.wire.methods import METHODS, Method
 
 RECENT_NS: Final = 5_000_000_000
@@ -58,6 +60,7 @@ class Counters:
 
     answered: defaultdict[int, int] = attrs.field(factory=lambda: defaultdict(int))
     refused: defaultdict[tuple[int, str], int] = attrs.field(factory=lambda: defaultdict(int))  # and by reason
+    ledger_refusals: Counter[Reason] = attrs.field(factory=Counter)  # of the writes that this node has answered
     elections: int = 0  # those in which this node was a candidate
     leader_changes: int = 0
     digest_differences: int = 0
@@ -67,6 +70,7 @@ class Counters:
     snapshot_s: float = 0.0  # how long the last one took
     snapshot_began_s: float = 0.0
     imbalance: CachedImbalance = attrs.field(factory=CachedImbalance)
+    sums: tuple[CurrencySum, ...] | None = None  # tasks/currency_sums.py makes them
     _leader_id: NodeId | None = None
     _began_s: float = attrs.field(factory=trio.current_time)
 
@@ -76,6 +80,18 @@ class Counters:
     def count_refusal(self, method: int, reason: str) -> None:
         """A client may send any number as a method, so all unknown ones are counted as one."""
         self.refused[method if method in METHODS else Method.NONE, reason] += 1
+
+    def count_ledger_refusals(self, result: object) -> None:
+        """Count the refusals that a write has recorded. A transaction counts once, and a retry not at all."""
+        reasons: list[Reason | None]
+        if isinstance(result, TransactionsDone):
+            reasons = [outcome.reason for outcome in result.outcomes if not outcome.repeated]
+        elif isinstance(result, TransfersDone) and result.details:
+            rows = [(result.outcomes[row], detail) for row, detail in result.details.items() if not detail.repeated]
+            reasons = [detail.reason or Reason(status) for status, detail in rows if status < ROW_MALFORMED]
+        else:
+            return
+        self.ledger_refusals.update(reason for reason in reasons if reason not in (None, Reason.OK))
 
     def count_role_change(self, event: RoleChanged) -> None:
         self.elections += event.role is Role.CANDIDATE

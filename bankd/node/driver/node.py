@@ -276,6 +276,7 @@ class Node:
         self.places_for(call.method).give_back(call.replies.caller)
         if is_write:
             call.replies.writes_stall &= isinstance(result, Refusal)
+            self.counters.count_ledger_refusals(result)
         refusal: Refusal | None
         if call.rights is not None and (denied := call.check_rights()) is not None:
             refusal = attrs.evolve(denied, leader_id=self.replica.raft.leader_id or "")

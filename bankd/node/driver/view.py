@@ -22,7 +22,7 @@ UNSEEN: Final = "unseen"
 
 
 def node_status(node: Node) -> NodeStatus:
-    """Return the current status. Only the imbalance is cached (`CachedImbalance`)."""
+    """Return the current status. Only the imbalance (`CachedImbalance`) and the sums of currencies are older."""
     identity, replica = node.identity, node.replica
     raft, ledger, snapshots = replica.raft, replica.ledger, replica.snapshots
     newest = snapshots.newest
@@ -68,6 +68,7 @@ def node_status(node: Node) -> NodeStatus:
         commit_p50_us=commit_p50_us,
         commit_p99_us=commit_p99_us,
         clock=replica.clock_status,
+        sums=node.counters.sums,
     )
 
 

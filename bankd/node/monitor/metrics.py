@@ -17,11 +17,14 @@ from bankd.node.driver.node import Node
 from bankd.node.driver.view import UNSEEN, mesh_status, node_status
 from bankd.status import ClockStatus, ClockVerdict, MeshStatus, NodeStatus
 from bankd.tls.chain import Certificate
+from bankd.types import Reason
 from bankd.wire.methods import Method
 
 MS_PER_S: Final = 1e3
 US_PER_S: Final = 1e6
 NS_PER_S: Final = 1e9
+
+CAUSES: Final = tuple(reason for reason in Reason if reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED))
 
 GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (
     ("bank_raft_term", "Term that this node is in.", lambda status: status.term),
@@ -54,7 +57,8 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     )
     for name, help_text, read in GAUGES:
         yield GaugeMetricFamily(name, help_text, float(read(status)))
-    yield CounterMetricFamily("bank_ledger_transfers", "Recorded transfers.", status.transfers)
+    yield CounterMetricFamily("bank_ledger_transfers", "Recorded transfers, alone or as legs.", status.transfers)
+    yield _currency_imbalances(status)
     yield GaugeMetricFamily(
         "bank_disk_free_min_bytes", "With less free room than this, writes are refused.", node.supplies.disk.min_bytes
     )
@@ -94,6 +98,17 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield histogram_family(
         "bank_event_loop_delay_seconds", "How late the clock's ticks ran.", node.counters.event_loop_delay
     )
+
+
+def _currency_imbalances(status: NodeStatus) -> Metric:
+    family = GaugeMetricFamily(
+        "bank_ledger_currency_imbalance",
+        "Sum of the balances of one currency in its minor units, which must be 0.",
+        labels=["currency"],
+    )
+    for one in status.sums or ():
+        family.add_metric([one.currency or "default"], one.imbalance)  # no code has small letters
+    return family
 
 
 def _clock(clock: ClockStatus) -> Iterator[Metric]:
@@ -159,7 +174,14 @@ def _counted(counters: Counters) -> Iterator[Metric]:
     snapshots = CounterMetricFamily("bank_snapshots", "Snapshots that this node took, or gave up.", labels=["result"])
     snapshots.add_metric(["ok"], counters.snapshots_taken)
     snapshots.add_metric(["failed"], counters.snapshots_failed)
-    yield from (calls, snapshots)
+    refusals = CounterMetricFamily(
+        "bank_ledger_refusals",
+        "Transfers and transactions that the ledger refused while this node led. A transaction counts once.",
+        labels=["reason"],
+    )
+    for cause in CAUSES:  # a rate would miss the first refusal of a series that begins with it
+        refusals.add_metric([cause.name], counters.ledger_refusals[cause])
+    yield from (calls, refusals, snapshots)
     yield CounterMetricFamily("bank_raft_elections", "Elections with this node as a candidate.", counters.elections)
     yield CounterMetricFamily("bank_raft_leader_changes", "New leaders that this node saw.", counters.leader_changes)
     yield CounterMetricFamily(

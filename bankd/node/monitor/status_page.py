@@ -6,7 +6,7 @@ unknown values are left out. `bankctl` asks every node, but this page has only w
 
 from collections.abc import Mapping
 
-from bankd.status import MemberStatus, MeshStatus, NodeStatus
+from bankd.status import CurrencySum, MemberStatus, MeshStatus, NodeStatus
 from bankd.types import NodeId
 
 Row = dict[str, object]
@@ -22,10 +22,16 @@ def status_object(status: NodeStatus, mesh: MeshStatus) -> Row:
         "commit_index": str(status.commit_index),
         "voters": str(sum(member.voter for member in status.members)),
         "imbalance": str(status.imbalance),
+        **({"sums": [_sum(one) for one in status.sums]} if status.sums else {}),
         "cluster_version": str(status.cluster_version),
         "node": status.node_id,  # the node that serves this page
         "nodes": [_row(status, member, versions) for member in status.members],
     }
+
+
+def _sum(one: CurrencySum) -> Row:
+    numbers = {"exponent": str(one.exponent), "imbalance": str(one.imbalance), "accounts": str(one.accounts)}
+    return {**_known(currency=one.currency), **numbers}
 
 
 def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str]) -> Row:

@@ -28,6 +28,7 @@ from bankd.node.io.environment import Environment, WorkerThread
 from bankd.node.io.transport import Transport
 from bankd.node.tasks.acceptor import Acceptor
 from bankd.node.tasks.clock_watch import watch_clock
+from bankd.node.tasks.currency_sums import add_up_currencies
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.history_repair import repair_history
 from bankd.node.tasks.readiness import report_readiness
@@ -73,6 +74,7 @@ async def run_tasks(
             core.start_soon(run_jobs, jobs, worker_thread.run)
         core.start_soon(_check_history, node)
         core.start_soon(_refresh_age, node)
+        core.start_soon(add_up_currencies, node)
         core.start_soon(repair_history, node, worker_thread.run)
         async with trio.open_nursery() as links:
             links.start_soon(node.members.run)

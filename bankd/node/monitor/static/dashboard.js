@@ -31,9 +31,11 @@ function scaled(value, units) {
   return `${(value < 10 * size ? brief : whole).format(value / size)} ${unit}`;
 }
 
-function money(minorUnits) {
-  const digits = minorUnits.replace("-", "").padStart(3, "0");
-  return `${minorUnits.startsWith("-") ? "-" : ""}${digits.slice(0, -2)}.${digits.slice(-2)}`;
+/** Write minor units with the decimals of their currency. They are text, because a number would round them. */
+function money(minorUnits, exponent = 2) {
+  const digits = minorUnits.replace("-", "").padStart(exponent + 1, "0");
+  const number = exponent ? `${digits.slice(0, -exponent)}.${digits.slice(-exponent)}` : digits;
+  return `${minorUnits.startsWith("-") ? "-" : ""}${number}`;
 }
 
 // Elements
@@ -105,18 +107,49 @@ function ownRow(view) {
   return view.nodes.find((row) => row.node === view.node) ?? {};
 }
 
+/** The sum of each currency, wrong ones first. Of a currency that is wrong on any node, that node's sum is taken. */
+function currencySums(views) {
+  const sums = new Map();
+  for (const sum of views.flatMap((view) => view.sums ?? [])) {
+    if (!sums.has(sum.currency) || sum.imbalance !== "0") sums.set(sum.currency, sum);
+  }
+  return [...sums.values()].sort((one, other) => (one.imbalance === "0") - (other.imbalance === "0"));
+}
+
+function sumFigure(views) {
+  const sums = currencySums(views);
+  const total = views.map((view) => view.imbalance).find((sum) => sum !== "0") ?? "0";
+  const wrong = sums.find((sum) => sum.imbalance !== "0");
+  if (wrong) return ["sum of a currency", `${money(wrong.imbalance, Number(wrong.exponent))} ${wrong.currency ?? ""}`, "bad"];
+  if (sums.length && total === "0") return ["sum of each currency", "0"];
+  return ["sum of all balances", money(total), total === "0" ? "" : "bad"];
+}
+
+function showCurrencies({ views }) {
+  const rows = currencySums(views).map(({ currency, exponent, imbalance, accounts }) =>
+    element(
+      "tr",
+      {},
+      element("th", { scope: "row" }, currency ?? "default"),
+      element("td", {}, whole.format(accounts)),
+      element("td", imbalance === "0" ? {} : { class: "bad" }, money(imbalance, Number(exponent))),
+    ),
+  );
+  byId("currencies").hidden = !rows.length;
+  show(byId("currencies").querySelector("tbody"), ...rows);
+}
+
 function showFigures({ node, leader, views, now }) {
   const [, , rate, median, p99] = now;
   const view = views.find((view) => view.node === leader) ?? views.find((view) => view.node === node);
   const own = ownRow(view);
-  const worst = views.map((view) => view.imbalance).find((sum) => sum !== "0") ?? "0";
   const figures = [
     ["transfers per second", known(rate, perSecond)],
     ["median commit time", known(median, duration)],
     ["99th percentile", known(p99, duration)],
     ["transfers", known(own.transfers, whole.format)],
     ["accounts", known(own.accounts, whole.format)],
-    ["sum of all balances", money(worst), worst === "0" ? "" : "bad"],
+    sumFigure(views),
     ["calls waiting", known(own.waiting_calls, whole.format)],
   ];
   show(
@@ -349,6 +382,7 @@ function receive({ cluster, samples, events }) {
   showFigures(cluster);
   showNodes(cluster);
   showMesh(cluster);
+  showCurrencies(cluster);
   if (events.length) showEvents();
   if (samples.length || events.length) showCharts();
 }
