@@ -199,7 +199,7 @@ def test_a_state_with_other_history_files_gives_no_ledger(files, words):
 
 def test_transfers_in_memory_that_cannot_have_led_to_the_balances_give_no_ledger():
     filed, blocks = filed_bank().ledger.blocks()
-    blocks[-1].amounts[0] = 1_000
+    blocks[-1].amounts[0] = 2**63 - 1
     with pytest.raises(StateInvalid, match="do not lead to the balances"):
         restored(filed, blocks)
 

@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from bankd.core.ledger.queries import GetAccount, GetBalance, GetTransfer, ListAccounts
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state.blocks import AccountRows, StateInvalid
+from bankd.core.ledger.state.blocks import AccountRows, SettingsRows, StateInvalid
+from bankd.types import DEFAULT_CURRENCY, Currency
 from tests.core.ledger.bank import HISTORY, INT64_MAX, Bank, eventful_bank, restored
 from tests.core.ledger.test_naive_bank_agrees import ACCOUNTS, OPENED, TX_IDS, entries
 
@@ -80,7 +81,12 @@ def numbers(*numbers):
     return array("I", numbers)
 
 
+def with_settings(**columns):
+    return {"settings": attrs.evolve(SettingsRows.defaults(4), **columns)}
+
+
 RICH = INT64_MAX - 149
+YEN = Currency("JPY", 0)
 WRONG = [
     (HEAD, {"digest": b"short"}, "a digest of 5 bytes"),
     (HEAD, {"opening_balance": 1}, "@opening holds 1"),
@@ -98,7 +104,7 @@ WRONG = [
     (HEAD, {"last_time_ns": 2_999}, "timestamps out of order"),
     (ACCOUNT_ROWS, {"balances": [90, 0, 0]}, "unequal length"),
     (ACCOUNT_ROWS, {"balances": [90, 1, 0, INT64_MAX - 89]}, "do not add up to 0"),
-    (ACCOUNT_ROWS, {"balances": [91, 0, -1, INT64_MAX - 89]}, "a balance outside"),
+    (ACCOUNT_ROWS, {"balances": [91, 0, -1, INT64_MAX - 89]}, None),  # a forced transfer can do that
     (ACCOUNT_ROWS, {"balances": [90, 0, 0, INT64_MAX + 1]}, "a balance outside"),
     (ACCOUNT_ROWS, {"initial_balances": q(100, 51, 0, RICH)}, "@opening did not pay"),
     (ACCOUNT_ROWS, {"initial_balances": q(100, 51, -1, RICH)}, "an opening balance outside"),
@@ -140,16 +146,17 @@ WRONG = [
     (TRANSFERS, {"ids": ["t1", "t2", "t3", "t4", "t1", "t6"]}, "a transfer id twice"),
     (TRANSFERS, {"ids": ["t1", "t2", "t3", "t4", "t" * 129, "t6"]}, "a malformed id"),
     (TRANSFERS, {"statuses": b"\x00\x02\x03\x03\x01\x04"}, "an unknown status: 00"),
-    (TRANSFERS, {"statuses": b"\x06\x02\x03\x03\x01\x04"}, "an unknown status: 06"),
+    (TRANSFERS, {"statuses": b"\x63\x02\x03\x03\x01\x04"}, "an unknown status: 63"),
     (TRANSFERS, {"statuses": b"\x05\x02\x03\x03\x01\x04"}, "1 balances for 2 rows"),
     (TRANSFERS, {"statuses": b"\x02\x02\x03\x03\x01\x04"}, "1 balances for 2 rows"),
     (TRANSFERS, {"statuses": b"\x01\x02\x03\x01\x01\x04"}, "2 pairs of ids for 1 unknown accounts"),
-    (TRANSFERS, {"statuses": b"\x03\x02\x01\x03\x01\x04"}, "do not fit the statuses"),
+    (TRANSFERS, {"statuses": b"\x03\x02\x03\x03\x01\x04"}, "do not fit the statuses"),
+    (TRANSFERS, {"statuses": b"\x01\x02\x04\x03\x01\x04"}, "do not fit the statuses"),
     (TRANSFERS, {"sources": numbers(5, 1, 1, 0, 2, 1)}, "an account's number outside 0 to 4"),
     (TRANSFERS, {"targets": numbers(2, 2, 0, 0, 4, 5)}, "an account's number outside 0 to 4"),
     (TRANSFERS, {"sources": numbers(0, 1, 1, 0, 2, 1)}, "do not fit the statuses"),
     (TRANSFERS, {"targets": numbers(1, 2, 0, 0, 4, 4)}, "do not fit the statuses"),
-    (TRANSFERS, {"targets": numbers(2, 2, 3, 0, 4, 4)}, "do not fit the statuses"),
+    (TRANSFERS, {"targets": numbers(2, 2, 3, 0, 4, 4)}, "2 pairs of ids for 1 unknown accounts"),
     (TRANSFERS, {"available": q()}, "0 balances for 1 rows"),
     (TRANSFERS, {"available": q(1000)}, "though the balance was enough"),
     (TRANSFERS, {"available": q(-1)}, "though the balance was enough"),
@@ -166,6 +173,21 @@ WRONG = [
     (TRANSFERS, {"optional": {"reference": {1: "r" * 129}}}, "a malformed reference"),
     (TRANSFERS, {"optional": {"reverses": {6: "t1"}}}, "reversals out of order"),
     (TRANSFERS, {"optional": {"reverses": {4: "t1"}}}, "a reversal that was not possible"),
+    (TRANSFERS, {"optional": {"kind": {0: "payment"}}}, "a malformed kind"),
+    (TRANSFERS, {"optional": {"kind": {0: "open"}}}, "an amount in a row that is no transfer"),
+    (TRANSFERS, {"optional": {"value_date": {0: "2026-02-30"}}}, "a malformed value_date"),
+    (HEAD, {"currencies": ()}, "0 currencies"),
+    (HEAD, {"currencies": (YEN,)}, "no default currency"),
+    (HEAD, {"currencies": (DEFAULT_CURRENCY, YEN, YEN)}, "a currency code twice"),
+    (HEAD, {"currencies": (DEFAULT_CURRENCY, Currency("yen", 0))}, "a malformed currency code"),
+    (HEAD, {"currencies": (DEFAULT_CURRENCY, Currency("JPY", 10))}, "a malformed currency"),
+    (ACCOUNT_ROWS, with_settings(floors=[0]), "unequal length"),
+    (ACCOUNT_ROWS, with_settings(currencies=array("H", [0, 0, 1, 0])), "a currency's number outside"),
+    (ACCOUNT_ROWS, with_settings(updated_indexes=big(0, 0, 7, 0)), "the log index of an update outside"),
+    (ACCOUNT_ROWS, with_settings(states=["closed", "open", "open", "open"]), "a closed account that has money"),
+    (ACCOUNT_ROWS, with_settings(states=["open", "open", "closed", "open"]), None),
+    (ACCOUNT_ROWS, with_settings(states=["open", "open", "shut", "open"]), "an unknown state"),
+    (ACCOUNT_ROWS, with_settings(labels=["tier", "", "", ""]), "malformed labels"),
 ]
 
 
@@ -178,6 +200,15 @@ def test_a_wrong_block_gives_no_ledger(at, columns, words):
     with pytest.raises(StateInvalid) as refused:
         restored(blocks)
     assert words in str(refused.value)
+
+
+def test_currencies_that_add_up_to_zero_only_together_give_no_ledger():
+    blocks = changed(
+        ACCOUNT_ROWS, balances=[89, 0, 1, INT64_MAX - 89], **with_settings(currencies=array("H", [0, 0, 1, 0]))
+    )
+    blocks[HEAD] = attrs.evolve(blocks[HEAD], currencies=(DEFAULT_CURRENCY, YEN))
+    with pytest.raises(StateInvalid, match="do not add up to 0"):
+        restored(blocks)
 
 
 def misplaced():
@@ -207,7 +238,7 @@ def in_halves():
 
 def cut(block, at):
     """In two before row `at`. Of `available` and `unknown_pairs`, one belongs to the first three transfers."""
-    columns = {name: column for name, column in attrs.asdict(block, recurse=False).items() if column != {}}
+    columns = {name: column for name, column in attrs.asdict(block, recurse=False).items() if column not in ({}, None)}
     places = {name: 1 if name in ("available", "unknown_pairs") else at for name in columns}
     kind = type(block)
     return [
@@ -247,7 +278,10 @@ def one_value_changed(draw):
     blocks = sound_blocks()
     at = draw(st.integers(0, len(blocks) - 1))
     columns = attrs.asdict(blocks[at], recurse=False)
-    is_drawn = {name: name not in ("digest", "unknown_pairs") and column != {} for name, column in columns.items()}
+    is_drawn = {
+        name: name not in ("digest", "unknown_pairs", "currencies") and column not in ({}, None)
+        for name, column in columns.items()
+    }
     name = draw(st.sampled_from([name for name in columns if is_drawn[name]]))
     column = columns[name]
     if isinstance(column, int):
@@ -273,6 +307,5 @@ def test_what_is_taken_is_kept_as_it_was_given_and_holds_the_invariants(blocks):
         return
     assert list(ledger.freeze().blocks()) == blocks
     assert ledger.imbalance() == 0
-    assert all(balance >= 0 for balance in ledger._accounts.balances[1:])
     everything_read(ledger)
     ledger.apply((ledger.applied_index + 1), ledger.last_time_ns, [*HISTORY[0], *HISTORY[1]])

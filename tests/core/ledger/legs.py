@@ -1,0 +1,40 @@
+"""Write legs and transactions in tests, in few words. Nothing is checked, so they can be invalid."""
+
+from bankd.core.labels import pack_labels
+from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction
+from bankd.types import LegKind
+
+
+def packed(values):
+    return {name: pack_labels(value) if isinstance(value, dict) else value for name, value in values.items()}
+
+
+def pay(source, target, amount, **values):
+    return Leg(LegKind.TRANSFER, source, target, amount, values)
+
+
+def open_(account, **values):
+    return Leg(LegKind.OPEN, account, values=packed(values))
+
+
+def update(account, **values):
+    return Leg(LegKind.UPDATE, account, values=packed(values))
+
+
+def check(account, **values):
+    return Leg(LegKind.CHECK, account, values=values)
+
+
+def currency(code, exponent, **values):
+    return Leg(LegKind.CURRENCY, values={"currency": code, "exponent": exponent, **values})
+
+
+def transaction(tx_id, *legs, **values):
+    return Transaction(tx_id, legs, packed(values))
+
+
+def submit(bank, tx_id, *legs, caller="", unforced=(), **values):
+    """Apply one transaction in an entry of its own, and return its outcome."""
+    [done] = bank.apply(SubmitTransactions([transaction(tx_id, *legs, **values)], caller, frozenset(unforced)))
+    [outcome] = done.outcomes
+    return outcome

@@ -1,0 +1,171 @@
+"""Transactions as a node reads them from a client and from its log, and their answers."""
+
+import attrs
+import pytest
+
+from bankd.core.ledger.commands import Leg, SubmitTransactions, TransactionDone, TransactionsDone
+from bankd.core.ledger.leg_validation import validate_transactions
+from bankd.core.ledger.queries import GetTransfer
+from bankd.core.versions import TRANSACTIONS_SINCE, Versions
+from bankd.errors import Code
+from bankd.pb import entry_pb2, ledger_pb2
+from bankd.types import BATCH_LEGS_MAX, LINEARIZABLE, NO_FLOOR, Currency, LegKind, Reason
+from bankd.wire.commands import submit_transfers_request
+from bankd.wire.entries import decode_batch, encode_batch_head
+from bankd.wire.methods import Method
+from bankd.wire.requests import Read, decode_request
+from bankd.wire.responses import encode_response
+from bankd.wire.transactions import decode_transactions_done, encode_transactions_done, transactions_request
+from tests.core.ledger.bank import Bank
+from tests.core.ledger.legs import check, currency, open_, pay, submit, transaction, update
+
+PAY = pay("ann", "shop", 1)
+EVERY_FIELD = transaction(
+    "t",
+    currency("JPY", 0),
+    currency("EUR", 2, is_default=True),
+    open_(
+        "ext",
+        currency="JPY",
+        floor=NO_FLOOR,
+        ceiling=0,
+        state="frozen",
+        account_labels={"b": "é", "a": "1"},
+        exist_ok=True,
+    ),
+    update("ann", floor=0, account_labels={"tier": ""}, memo="own", reference="own", value_date="0001-01-01"),
+    check("ann", balance_min=-1, balance_max=0, available_min=0, available_max=2),
+    pay("ann", "shop", 5, currency="EUR", up_to=True, sweep=True),
+    pay("ann", "shop", 5, reverses="x", force=True),
+    memo="m",
+    reference="r",
+    value_date="2026-11-30",
+    labels={"order": "7"},
+)
+ORIGIN = entry_pb2.Origin(caller="till", unforced=["shop"]).SerializeToString()
+
+
+def decode(request, *versions, **named):
+    return decode_request(Method.SUBMIT_TRANSACTIONS, request.SerializeToString(), *versions, **named)
+
+
+def logged(write, version=TRANSACTIONS_SINCE):
+    [command] = decode_batch(encode_batch_head(1, version) + write.raw).commands
+    return command
+
+
+def test_the_leader_and_its_followers_read_what_the_client_sent_and_who_it_is():
+    write = decode(transactions_request([EVERY_FIELD]), origin=ORIGIN)
+    sent = attrs.evolve(EVERY_FIELD, legs=list(EVERY_FIELD.legs))
+    assert write.command == logged(write) == SubmitTransactions([sent], "till", frozenset({"shop"}))
+
+
+@pytest.mark.parametrize(("version", "optional"), [(6, {}), (7, {"caller": ["till"]})])
+def test_a_batch_of_transfers_has_its_caller_from_version_7_on(version, optional):
+    body = submit_transfers_request(["t"], ["ann"], ["shop"], [1]).SerializeToString()
+    write = decode_request(Method.SUBMIT_TRANSFERS, body, Versions(version, 7), ORIGIN)
+    assert write.command.optional == logged(write, version).optional == optional
+
+
+def test_a_client_cannot_write_its_own_origin():
+    forged = entry_pb2.Command(origin=entry_pb2.Origin(caller="admin")).SerializeToString()
+    body = submit_transfers_request(["t"], ["ann"], ["shop"], [1]).SerializeToString() + forged
+    assert logged(decode_request(Method.SUBMIT_TRANSFERS, body)).optional == {}
+
+
+@pytest.mark.parametrize(("versions", "reason"), [((6, 7), "CLUSTER_VERSION_TOO_LOW"), ((6, 6), "METHOD_UNKNOWN")])
+def test_transactions_are_refused_before_version_7(versions, reason):
+    assert decode(transactions_request([EVERY_FIELD]), Versions(*versions)).reason == reason
+
+
+def test_a_field_that_the_node_does_not_know_refuses_the_request():
+    request = transactions_request([transaction("t", PAY)])
+    request.transactions[0].legs[0].transfer.MergeFromString(b"\xf8\x01\x01")
+    assert decode(request).reason == "FIELD_UNKNOWN"
+
+
+@pytest.mark.parametrize(
+    "body", [b"\x0a\x00" * 1_500_000, b"\x0a\x00" * (BATCH_LEGS_MAX + 1), b"\x0a\x04\x12\x00\x12\x00" * 2049], ids=len
+)
+def test_too_many_transactions_or_legs_are_refused_before_they_are_read(body):
+    refusal = decode_request(Method.SUBMIT_TRANSACTIONS, body)
+    assert (refusal.reason, refusal.metadata["limit"]) == ("BATCH_TOO_LARGE", str(BATCH_LEGS_MAX))
+
+
+def test_a_leg_without_a_kind_is_refused():
+    request = ledger_pb2.SubmitTransactionsRequest(transactions=[{"tx_id": "t", "legs": [{"memo": "m"}]}])
+    assert decode(request).message == "a leg must have one of the kinds transfer, open, update, check, currency"
+
+
+@pytest.mark.parametrize(
+    ("leg", "reason", "words"),
+    [
+        (pay("ann", "shop", 0), "AMOUNT_NOT_POSITIVE", "amount must be 1"),
+        (pay("ann", "ann", 1), "SAME_ACCOUNT", "two different accounts"),
+        (pay("@opening", "ann", 1), "SYSTEM_ACCOUNT", "belongs to the system"),
+        (update("@opening", floor=1), "SYSTEM_ACCOUNT", "belongs to the system"),
+        (open_(""), "ACCOUNT_ID_INVALID", "1 to 128 bytes"),
+        (pay("ann", "shop", 1, up_to=True, force=True), "LEG_INVALID", "up_to cannot be combined"),
+        (pay("ann", "shop", 1, up_to=True, reverses="x"), "LEG_INVALID", "up_to cannot be combined"),
+        (pay("ann", "shop", 1, sweep=True), "LEG_INVALID", "sweep needs up_to"),
+        (pay("ann", "shop", 1, force=False), "FORCE_INVALID", "true, or left out"),
+        (pay("ann", "shop", 1, caller="admin"), "LEG_INVALID", "has no field caller"),
+        (pay("ann", "shop", 1, currency="eur"), "CURRENCY_INVALID", "as in EUR"),
+        (pay("ann", "shop", 1, value_date="2026-02-29"), "VALUE_DATE_INVALID", "as in 2026-11-30"),
+        (pay("ann", "shop", 1, value_date="20261130"), "VALUE_DATE_INVALID", "as in 2026-11-30"),
+        (Leg(LegKind.OPEN, "ann", amount=5), "LEG_INVALID", "moves no money"),
+        (open_("ann", floor=2, ceiling=1), "LEG_INVALID", "floor is above the ceiling"),
+        (open_("ann", floor=NO_FLOOR - 1), "FLOOR_INVALID", "must be -9223372036854775808 to"),
+        (open_("ann", state="shut"), "STATE_INVALID", "one of open, no-debits"),
+        (open_("ann", account_labels={"tier": ""}), "ACCOUNT_LABELS_INVALID", "needs a value"),
+        (open_("ann", account_labels={"a=b": "c"}), "ACCOUNT_LABELS_INVALID", "have no ="),
+        (open_("ann", account_labels={"a": "b\x1ec\x1fd"}), "ACCOUNT_LABELS_INVALID", "control characters"),
+        (open_("ann", account_labels={"a": "é" * 256}), "ACCOUNT_LABELS_INVALID", "512 bytes"),
+        (open_("ann", account_labels=dict.fromkeys("abcdefghijklmnopq", "x")), "ACCOUNT_LABELS_INVALID", "16 pairs"),
+        (update("ann"), "LEG_INVALID", "an update must name"),
+        (check("ann"), "LEG_INVALID", "a check must name"),
+        (currency("JPY", 10), "EXPONENT_INVALID", "0 to 9"),
+        (currency("JPY", 0, is_default=True), "LEG_INVALID", "keeps the exponent 2"),
+        (Leg(LegKind.CURRENCY, values={"currency": "JPY"}), "LEG_INVALID", "needs a code and an exponent"),
+    ],
+)
+def test_an_invalid_leg_is_named_with_its_cause(leg, reason, words):
+    refusal = validate_transactions(SubmitTransactions([transaction("t", PAY), transaction("u", PAY, leg)]))
+    assert (refusal.code, refusal.reason) == (Code.INVALID_ARGUMENT, reason)
+    assert refusal.message.startswith("transaction 1: leg 2: ")
+    assert words in refusal.message
+    assert refusal.metadata.items() >= {("row", "1"), ("leg", "2"), ("client_tx_id", "u")}
+
+
+@pytest.mark.parametrize(
+    ("tx_id", "legs", "reason"),
+    [
+        ("t", 0, "LEGS_OUT_OF_RANGE"),
+        ("t", 1001, "LEGS_OUT_OF_RANGE"),
+        ("", 1, "CLIENT_TX_ID_MISSING"),
+        ("t" * 124, 2, "CLIENT_TX_ID_INVALID"),
+        ("t" * 128, 1, None),
+    ],
+)
+def test_a_transaction_has_limits_on_its_legs_and_its_id(tx_id, legs, reason):
+    refusal = validate_transactions(SubmitTransactions([transaction(tx_id, *[PAY] * legs)]))
+    assert (refusal and refusal.reason) == reason
+
+
+def test_a_client_reads_the_outcomes_that_the_node_wrote():
+    refused = [TransactionDone(reason, 5, 6, 2, -1, ("ghost",), repeated=True) for reason in list(Reason)[1:]]
+    others = [TransactionDone(Reason.OK, 1, 2, amounts=(0, 7)), TransactionDone(None, 3, 4, 1, differs=("amount",))]
+    done = TransactionsDone(refused + others, (Currency("JPY", 0),))
+    assert decode_transactions_done(encode_transactions_done(done), len(done.outcomes)) == done
+
+
+@pytest.mark.parametrize(("tx_id", "kind"), [("t", "transaction"), ("t#1", "open"), ("t#3", "empty")])
+def test_the_status_of_a_row_that_is_no_transfer_is_neither_paid_nor_not_found(tx_id, kind):
+    bank, query = Bank(), GetTransfer(tx_id)
+    submit(bank, "t", open_("ann"), open_("shop"), pay("ann", "shop", 1, up_to=True))
+    refusal = encode_response(Method.GET_TRANSFER_STATUS, Read(query, LINEARIZABLE), bank.ledger.read(query))
+    assert (refusal.code, refusal.reason, refusal.metadata["kind"]) == (
+        Code.FAILED_PRECONDITION,
+        "NOT_A_TRANSFER",
+        kind,
+    )
