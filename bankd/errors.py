@@ -130,11 +130,16 @@ class IdConflict(BankError):
 
 
 class TransferRefused(BankError):
-    """The ledger refused the transfer and recorded that. A new try needs a new id."""
+    """The ledger refused a transfer, or a leg of a transaction, and recorded that. A new try needs a new id."""
+
+    @property
+    def leg(self) -> int:
+        """The number of the leg, counted from 1. A transfer is a transaction with one leg."""
+        return int(self.metadata.get("leg", 1))
 
 
 class InsufficientFunds(TransferRefused):
-    """The source held `available`; `needed` was asked for (both in minor units)."""
+    """The source held `available` above its floor; `needed` was asked for (both in minor units)."""
 
     @property
     def available(self) -> int:
@@ -146,11 +151,71 @@ class InsufficientFunds(TransferRefused):
 
 
 class InvalidAccount(TransferRefused):
-    """One of the two accounts does not exist."""
+    """An account does not exist. The subclasses are the other reasons with this status."""
 
 
 class LimitExceeded(TransferRefused):
-    """A balance would have left the signed 64-bit range."""
+    """A balance would have left the signed 64-bit range. The subclasses are the other reasons with this status."""
+
+
+class AccountClosed(InvalidAccount):
+    """One of the two accounts is closed."""
+
+
+class CurrencyMismatch(InvalidAccount):
+    """One of the two accounts does not have the currency that the transfer names. None means the default currency."""
+
+
+class AccountFrozen(LimitExceeded):
+    """The state of the source allows no debits, or that of the target no credits."""
+
+
+class CeilingExceeded(LimitExceeded):
+    """The target had `room` below its ceiling; `needed` was asked for (both in minor units)."""
+
+    @property
+    def room(self) -> int:
+        return int(self.metadata["available"])
+
+    @property
+    def needed(self) -> int:
+        return int(self.metadata["needed"])
+
+
+class OtherLegRefused(LimitExceeded):
+    """This row took no effect, because another leg of its transaction was refused. It is never raised."""
+
+
+class CheckFailed(LimitExceeded):
+    """A `check` leg `found` a balance or an available amount, in minor units, that is outside its limits."""
+
+    @property
+    def found(self) -> int:
+        return int(self.metadata["available"])
+
+
+class AccountTaken(LimitExceeded, AccountExists):
+    """An `open` leg named an account that exists."""
+
+
+class AccountNotEmpty(LimitExceeded):
+    """An account was to be closed, and its balance is not 0."""
+
+
+class TooManyLabels(LimitExceeded):
+    """After an update, an account would have had more than 16 labels, or more than 512 bytes of them."""
+
+
+class UnknownCurrency(LimitExceeded):
+    """An `open` leg named a currency that the bank does not have."""
+
+
+class CurrencyExists(LimitExceeded):
+    """The bank has this code with other settings, or its default currency has another code."""
+
+
+class TooManyCurrencies(LimitExceeded):
+    """The bank has 1,000 currencies, which is the limit."""
 
 
 class InvalidReversal(TransferRefused):
@@ -164,6 +229,10 @@ class InvalidReversal(TransferRefused):
     @property
     def left(self) -> int:
         return int(self.metadata["available"])
+
+
+class NotATransfer(BankError):
+    """The id is recorded, but for a transaction of several legs or another kind of leg. `get_transaction` reads it."""
 
 
 class SnapshotNotFound(BankError):
@@ -185,7 +254,8 @@ class DeadlineExceeded(BankError):
 class OutcomeUnknown(BankError):
     """A write was sent, and its answer was lost: it may have taken effect.
 
-    Ask `get_transfer_status(tx_id)`, or send it again with the same id: it takes effect at most once.
+    Ask `get_transfer_status(tx_id)` or `get_transaction(tx_id)`, or send it again with the same id: it takes effect at
+    most once.
     """
 
     @property

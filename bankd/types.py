@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final, NewType
 
 import attrs
 
+from bankd.json_result import Json, json_result
+
 # For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run
 # time nothing checks that again, because the check makes the creation of an object four times as slow.
 if TYPE_CHECKING:
@@ -129,6 +131,7 @@ class AccountState(StrEnum):
     CLOSED = "closed"  # not even forced ones
 
 
+@json_result
 @attrs.frozen
 class Currency:
     """A currency. An amount of 1 is 10 ** -exponent of its unit: 1250 with the exponent 2 is 12.50."""
@@ -136,6 +139,10 @@ class Currency:
     code: str
     exponent: int
     is_default: bool = False  # accounts and transfers that name no currency have this one
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return attrs.asdict(self)
 
 
 DEFAULT_CURRENCY: Final = Currency("", 2, is_default=True)  # until it gets a code

@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 VALUES = frozenset({"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.versions"})
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
-    "types": frozenset(),
+    "types": frozenset({"json_result"}),
     "address": frozenset(),
     "units": frozenset({"types"}),
     "json_result": frozenset(),

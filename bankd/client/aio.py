@@ -1,19 +1,21 @@
 """Offer the async client, for trio and asyncio.
 
-One connection carries the calls of all tasks that share the client. Transfers that arrive while others are in progress
-travel together, as the columns of one request. The core makes the decisions (core/client.py), and the driver does the
-I/O (drivers/aio_driver.py). Most methods are defined in bank_operations.py and cluster_operations.py.
+One connection carries the calls of all tasks that share the client. Transfers and transactions that arrive while others
+are in progress travel together, in one request. The core makes the decisions (core/client.py), and the driver does the
+I/O (drivers/aio_driver.py). Most methods are defined in the modules `*_operations`.
 """
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from types import TracebackType
 from typing import Self, Unpack
 
-from bankd.client.bank_operations import PAGE_TRANSFERS_MAX, BankOperations, Conditions, LocalOperations, begin_watch
+from bankd.client.account_operations import AccountOperations
+from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.environment import SYSTEM, Environment
+from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
@@ -24,8 +26,9 @@ from bankd.client.options import (
 )
 from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
+from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.watch import OnError
-from bankd.types import LINEARIZABLE, ReadMode
+from bankd.types import LINEARIZABLE, LegKind, ReadMode
 
 
 class BankClient:
@@ -103,21 +106,38 @@ class BankClient:
         await self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
-    create_account = BankOperations.create_account
-    get_account = BankOperations.get_account
-    get_balance = BankOperations.get_balance
-    list_accounts = BankOperations.list_accounts
+    create_account = AccountOperations.create_account
+    update_account = AccountOperations.update_account
+    close_account = AccountOperations.close_account
+    get_account = AccountOperations.get_account
+    get_balance = AccountOperations.get_balance
+    list_accounts = AccountOperations.list_accounts
+    sum_balances = AccountOperations.sum_balances
     transfer = BankOperations.transfer
     try_transfer = BankOperations.try_transfer
     transfer_many = BankOperations.transfer_many
     get_transfer_status = BankOperations.get_transfer_status
     reverse = BankOperations.reverse
-    list_transfers = BankOperations.list_transfers
-    list_changes = BankOperations.list_changes
-    get_balance_at = BankOperations.get_balance_at
+    submit = TransactionOperations.submit
+    try_submit = TransactionOperations.try_submit
+    submit_many = TransactionOperations.submit_many
+    get_transaction = TransactionOperations.get_transaction
+    reverse_transaction = TransactionOperations.reverse_transaction
+    add_currency = TransactionOperations.add_currency
+    list_currencies = TransactionOperations.list_currencies
+    list_transfers = HistoryOperations.list_transfers
+    list_changes = HistoryOperations.list_changes
+    get_balance_at = HistoryOperations.get_balance_at
 
     async def iter_accounts(
-        self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
+        self,
+        *,
+        after: str = "",
+        system: bool = False,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        prefix: str = "",
+        labels: Mapping[str, str] | None = None,
     ) -> AsyncIterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
@@ -130,7 +150,14 @@ class BankClient:
         index = None
         while True:
             page = await self.list_accounts(
-                after=after, limit=PAGE_ACCOUNTS_MAX, system=system, read=read, timeout_s=timeout_s, at_index=index
+                after=after,
+                limit=PAGE_ACCOUNTS_MAX,
+                system=system,
+                read=read,
+                timeout_s=timeout_s,
+                at_index=index,
+                prefix=prefix,
+                labels=labels,
             )
             for account in page.accounts:
                 yield account
@@ -165,12 +192,13 @@ class BankClient:
         timeout_s: float | None = None,
         duration_s: float | None = None,
         on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
     ) -> AsyncIterator[Change]:
         """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
 
         The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
         log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None.
+        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers.
 
         It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
 
@@ -184,7 +212,7 @@ class BankClient:
           BankError: no node answered the first call in time, or trying again cannot help.
         """
         async with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
+            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := await watch.next_page()) is not None:
                 for change in page.changes:
                     yield change
@@ -198,6 +226,7 @@ class BankClient:
         timeout_s: float | None = None,
         duration_s: float | None = None,
         on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
     ) -> AsyncIterator[ChangesPage]:
         """Yield the changes of `watch` page by page. The arguments and errors are the same.
 
@@ -208,7 +237,7 @@ class BankClient:
         page may be empty.
         """
         async with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
+            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := await watch.next_page()) is not None:
                 yield page
 

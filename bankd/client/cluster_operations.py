@@ -1,4 +1,4 @@
-"""Define the methods for operators, once for both clients (see bank_operations.py).
+"""Define the methods for operators, once for both clients (see operations.py).
 
 A membership change takes long, but a node soon answers with its progress. So the client asks again until the change is
 done (core/replica/membership_changes.py). The next request may go to another leader, and an interrupted change
@@ -14,9 +14,9 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.client.bank_operations import Client
 from bankd.client.core import calls
 from bankd.client.core.pending import Call
+from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
 from bankd.status import (
     ClusterVersion,

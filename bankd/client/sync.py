@@ -1,17 +1,19 @@
 """Offer the blocking client, which uses plain sockets and needs no event loop or async library.
 
-Most methods are defined in bank_operations.py and cluster_operations.py.
+Most methods are defined in the modules `*_operations`.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Self, Unpack
 
-from bankd.client.bank_operations import PAGE_TRANSFERS_MAX, BankOperations, Conditions, LocalOperations, begin_watch
+from bankd.client.account_operations import AccountOperations
+from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.base import blocking, run_blocking
 from bankd.client.drivers.sync_driver import SyncDriver
+from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
@@ -22,9 +24,10 @@ from bankd.client.options import (
 )
 from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
+from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.watch import OnError
 from bankd.status import SnapshotTaken
-from bankd.types import LINEARIZABLE, ReadMode
+from bankd.types import LINEARIZABLE, LegKind, ReadMode
 
 
 class SyncBankClient:
@@ -36,8 +39,8 @@ class SyncBankClient:
     - `InvalidArgument`: the request is invalid whatever the ledger holds, and had no effect.
     - `Unavailable`, `Overloaded` or `DeadlineExceeded`: the call certainly had no effect.
     - `NotAllowed`: the client is not authenticated, or may not make this call.
-    - `OutcomeUnknown`, only for writes: the write was sent, but no answer came. Ask `get_transfer_status`, or send it
-      again with the same id.
+    - `OutcomeUnknown`, only for writes: the write was sent, but no answer came. Ask `get_transfer_status` or
+      `get_transaction`, or send it again with the same id.
 
     Threads may share a client, and their calls then wait for each other. Forked processes may share it, too (gunicorn
     --preload, celery, multiprocessing), and each gets its own connection.
@@ -106,21 +109,38 @@ class SyncBankClient:
         self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
-    create_account = blocking(BankOperations.create_account)
-    get_account = blocking(BankOperations.get_account)
-    get_balance = blocking(BankOperations.get_balance)
-    list_accounts = blocking(BankOperations.list_accounts)
+    create_account = blocking(AccountOperations.create_account)
+    update_account = blocking(AccountOperations.update_account)
+    close_account = blocking(AccountOperations.close_account)
+    get_account = blocking(AccountOperations.get_account)
+    get_balance = blocking(AccountOperations.get_balance)
+    list_accounts = blocking(AccountOperations.list_accounts)
+    sum_balances = blocking(AccountOperations.sum_balances)
     transfer = blocking(BankOperations.transfer)
     try_transfer = blocking(BankOperations.try_transfer)
     transfer_many = blocking(BankOperations.transfer_many)
     get_transfer_status = blocking(BankOperations.get_transfer_status)
     reverse = blocking(BankOperations.reverse)
-    list_transfers = blocking(BankOperations.list_transfers)
-    list_changes = blocking(BankOperations.list_changes)
-    get_balance_at = blocking(BankOperations.get_balance_at)
+    submit = blocking(TransactionOperations.submit)
+    try_submit = blocking(TransactionOperations.try_submit)
+    submit_many = blocking(TransactionOperations.submit_many)
+    get_transaction = blocking(TransactionOperations.get_transaction)
+    reverse_transaction = blocking(TransactionOperations.reverse_transaction)
+    add_currency = blocking(TransactionOperations.add_currency)
+    list_currencies = blocking(TransactionOperations.list_currencies)
+    list_transfers = blocking(HistoryOperations.list_transfers)
+    list_changes = blocking(HistoryOperations.list_changes)
+    get_balance_at = blocking(HistoryOperations.get_balance_at)
 
     def iter_accounts(
-        self, *, after: str = "", system: bool = False, read: ReadMode | None = None, timeout_s: float | None = None
+        self,
+        *,
+        after: str = "",
+        system: bool = False,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        prefix: str = "",
+        labels: Mapping[str, str] | None = None,
     ) -> Iterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
@@ -133,7 +153,14 @@ class SyncBankClient:
         index = None
         while True:
             page = self.list_accounts(
-                after=after, limit=PAGE_ACCOUNTS_MAX, system=system, read=read, timeout_s=timeout_s, at_index=index
+                after=after,
+                limit=PAGE_ACCOUNTS_MAX,
+                system=system,
+                read=read,
+                timeout_s=timeout_s,
+                at_index=index,
+                prefix=prefix,
+                labels=labels,
             )
             yield from page.accounts
             if not page.more:
@@ -166,12 +193,13 @@ class SyncBankClient:
         timeout_s: float | None = None,
         duration_s: float | None = None,
         on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
     ) -> Iterator[Change]:
         """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
 
         The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
         log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None.
+        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers.
 
         It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
 
@@ -183,7 +211,7 @@ class SyncBankClient:
           BankError: no node answered the first call in time, or trying again cannot help.
         """
         with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
+            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := run_blocking(watch.next_page())) is not None:
                 yield from page.changes
 
@@ -196,6 +224,7 @@ class SyncBankClient:
         timeout_s: float | None = None,
         duration_s: float | None = None,
         on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
     ) -> Iterator[ChangesPage]:
         """Yield the changes of `watch` page by page. The arguments and errors are the same.
 
@@ -206,7 +235,7 @@ class SyncBankClient:
         page may be empty.
         """
         with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error)
+            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := run_blocking(watch.next_page())) is not None:
                 yield page
 

@@ -5,20 +5,25 @@ outside 64 bits is the caller's bug. Decoders trust nothing: a response that is 
 to what was asked, raises ProtocolError, and the connection that brought it must be closed.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, assert_never
 
-from bankd.core.columns import values_of
+from bankd.core.columns import NO_VALUES, STORED, Kind, Values
+from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, RowDetail, TransferRecord, TransfersDone
-from bankd.core.ledger.queries import AccountsPage, ListTransfers, TransfersPage
+from bankd.core.ledger.queries import AccountsPage, BalanceSum, ListTransfers, SumsFound, TransfersPage
 from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import (
+    DEFAULT_CURRENCY,
+    NO_CEILING,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     AccountId,
+    AccountState,
     AtLeast,
     Bounded,
+    Currency,
     Lease,
     Linearizable,
     LogIndex,
@@ -31,7 +36,7 @@ from bankd.types import (
 )
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.page_token import split_suffix
-from bankd.wire.protobuf import known, parse
+from bankd.wire.protobuf import known, parse, to_value
 from bankd.wire.snapshot_codec import (
     decode_snapshot_part,
     decode_snapshot_taken,
@@ -48,6 +53,7 @@ from bankd.wire.status_codec import (
     encode_change,
     encode_upgrade,
 )
+from bankd.wire.transactions import decode_reason
 
 __all__ = [
     "decode_cluster_version",
@@ -55,9 +61,11 @@ __all__ = [
     "decode_digest",
     "decode_get_account",
     "decode_get_balance",
+    "decode_get_transaction",
     "decode_get_transfer_status",
     "decode_list_accounts",
     "decode_list_changes",
+    "decode_list_currencies",
     "decode_list_transfers",
     "decode_members",
     "decode_membership_report",
@@ -65,23 +73,28 @@ __all__ = [
     "decode_snapshot_part",
     "decode_snapshot_taken",
     "decode_submit_transfers",
+    "decode_sum_balances",
     "decode_transfer_leadership",
     "encode_change",
     "encode_create_account",
     "encode_digest",
     "encode_get_account",
     "encode_get_balance",
+    "encode_get_transaction",
     "encode_get_transfer_status",
     "encode_list_accounts",
     "encode_list_changes",
+    "encode_list_currencies",
     "encode_list_transfers",
     "encode_members",
     "encode_node_status",
     "encode_snapshot_read",
     "encode_snapshot_trigger",
     "encode_submit_transfers",
+    "encode_sum_balances",
     "encode_transfer_leadership",
     "encode_upgrade",
+    "without_repeated_transactions",
     "without_repeats",
 ]
 
@@ -95,6 +108,15 @@ _STATUSES: Final[Mapping[int, TransferStatus]] = {
     int(status): status for status in TransferStatus if status is not TransferStatus.UNKNOWN
 }
 _ROW_OUTCOMES: Final = bytes([*_STATUSES, ROW_MALFORMED, ROW_ID_CONFLICT])
+_STATES: Final[Mapping[str, AccountState]] = {"": AccountState.OPEN} | {state.value: state for state in AccountState}
+_LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
+
+
+def _currency(message: Any) -> Currency:
+    """Read the fields `currency` and `exponent`. They do not tell whether a currency with a code is the default one."""
+    if not message.currency:
+        return DEFAULT_CURRENCY
+    return Currency(message.currency, message.exponent if message.HasField("exponent") else DEFAULT_CURRENCY.exponent)
 
 
 # Writes
@@ -135,23 +157,28 @@ def decode_submit_transfers(body: bytes, rows: int) -> TransfersDone:
         raise ProtocolError(f"{len(outcomes)} outcomes for {rows} transfers")
     if strange := outcomes.translate(None, _ROW_OUTCOMES):
         raise ProtocolError(f"a transfer's outcome is {strange[0]}, which is unknown")
-    return TransfersDone(LogIndex(response.index), TimeNs(response.time_ns), outcomes, _details(response, rows))
+    currencies = tuple([to_value(Currency, one) for one in response.currencies]) if response.currencies else ()
+    details = _details(response, outcomes)
+    return TransfersDone(LogIndex(response.index), TimeNs(response.time_ns), outcomes, details, currencies)
 
 
-def _details(response: ledger_pb2.SubmitTransfersResponse, rows: int) -> dict[int, RowDetail]:
+def _details(response: ledger_pb2.SubmitTransfersResponse, outcomes: bytes) -> dict[int, RowDetail]:
     if not response.details:  # nearly always
         return {}
-    details = {detail.row: _detail(detail) for detail in response.details}
-    if max(details) >= rows:
-        raise ProtocolError(f"a detail of row {max(details)}, there are {rows}")
-    return details
+    if (last := max([detail.row for detail in response.details])) >= len(outcomes):
+        raise ProtocolError(f"a detail of row {last}, there are {len(outcomes)}")
+    return {detail.row: _detail(detail, outcomes[detail.row]) for detail in response.details}
 
 
-def _detail(detail: ledger_pb2.TransferDetail) -> RowDetail:
-    available = detail.available if detail.HasField("available") else None
-    missing = tuple(map(AccountId, detail.missing))
+def _detail(detail: ledger_pb2.TransferDetail, outcome: int) -> RowDetail:
     return RowDetail(
-        LogIndex(detail.index), TimeNs(detail.time_ns), available, tuple(detail.differs), missing, detail.repeated
+        index=LogIndex(detail.index),
+        time_ns=TimeNs(detail.time_ns),
+        available=detail.available if detail.HasField("available") else None,
+        differs=tuple(detail.differs),
+        missing=tuple(map(AccountId, detail.missing)),
+        repeated=detail.repeated,
+        reason=decode_reason(outcome, detail.reason) if detail.reason and outcome in _STATUSES else None,
     )
 
 
@@ -162,6 +189,14 @@ def without_repeats(body: bytes) -> bytes:
     response = parse(ledger_pb2.SubmitTransfersResponse, body)
     for detail in response.details:
         detail.repeated = False
+    return response.SerializeToString()
+
+
+def without_repeated_transactions(body: bytes) -> bytes:
+    """Do for the answer to transactions what `without_repeats` does for transfers."""
+    response = parse(ledger_pb2.SubmitTransactionsResponse, body)
+    for outcome in response.outcomes:
+        outcome.repeated = False
     return response.SerializeToString()
 
 
@@ -188,11 +223,11 @@ def encode_get_balance(account: str, mode: ReadMode) -> bytes:
     ).SerializeToString()
 
 
-def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int]:
+def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, Currency]:
     response = parse(bank_pb2.GetBalanceResponse, body)
     if not response.HasField("balance"):
         raise ProtocolError("an answer without a balance")
-    return response.balance, LogIndex(response.index), response.age_ms
+    return response.balance, LogIndex(response.index), response.age_ms, _currency(response)
 
 
 def encode_get_transfer_status(tx_id: str, mode: ReadMode) -> bytes:
@@ -210,6 +245,42 @@ def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord,
     return record, LogIndex(response.read_index), response.age_ms
 
 
+def encode_get_transaction(tx_id: str, mode: ReadMode) -> bytes:
+    return ledger_pb2.GetTransactionRequest(tx_id=tx_id, read=encode_read_mode(mode)).SerializeToString()
+
+
+def decode_get_transaction(body: bytes) -> tuple[tuple[TransferRecord, ...], LogIndex, int]:
+    response = parse(ledger_pb2.GetTransactionResponse, body)
+    rows = response.rows
+    if not rows or len(rows) != rows[0].legs + 1:
+        raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
+    return tuple(map(_transfer, rows)), LogIndex(response.index), response.age_ms
+
+
+def encode_list_currencies(mode: ReadMode) -> bytes:
+    return ledger_pb2.ListCurrenciesRequest(read=encode_read_mode(mode)).SerializeToString()
+
+
+def decode_list_currencies(body: bytes) -> tuple[tuple[Currency, ...], LogIndex, int]:
+    response = parse(ledger_pb2.ListCurrenciesResponse, body)
+    return tuple([to_value(Currency, one) for one in response.currencies]), LogIndex(response.index), response.age_ms
+
+
+def encode_sum_balances(prefix: str, labels: str, system: bool, mode: ReadMode) -> bytes:
+    return ledger_pb2.SumBalancesRequest(
+        prefix=prefix, labels=unpack_labels(labels), system=system, read=encode_read_mode(mode)
+    ).SerializeToString(deterministic=True)
+
+
+def decode_sum_balances(body: bytes) -> SumsFound:
+    response = parse(ledger_pb2.SumBalancesResponse, body)
+    try:
+        sums = [BalanceSum(to_value(Currency, one.currency), int(one.balance), one.accounts) for one in response.sums]
+    except ValueError:
+        raise ProtocolError("a sum that is not a number") from None
+    return SumsFound(tuple(sums), LogIndex(response.index))
+
+
 def encode_get_account(account: str, mode: ReadMode) -> bytes:
     return ledger_pb2.GetAccountRequest(
         account=bank_pb2.AccountId(id=account), read=encode_read_mode(mode)
@@ -223,10 +294,18 @@ def decode_get_account(body: bytes) -> tuple[AccountRecord, LogIndex, int]:
     return _account(response.account), LogIndex(response.index), response.age_ms
 
 
-def encode_list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> bytes:
+def encode_list_accounts(
+    after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0, prefix: str = "", labels: str = ""
+) -> bytes:
     return ledger_pb2.ListAccountsRequest(
-        after=after, limit=limit, system=system, read=encode_read_mode(mode), at_index=at_index
-    ).SerializeToString()
+        after=after,
+        limit=limit,
+        system=system,
+        read=encode_read_mode(mode),
+        at_index=at_index,
+        prefix=prefix,
+        labels=unpack_labels(labels),
+    ).SerializeToString(deterministic=True)
 
 
 def decode_list_accounts(body: bytes) -> tuple[AccountsPage, LogIndex, int]:
@@ -244,6 +323,10 @@ def encode_list_transfers(query: ListTransfers, page_token: str, mode: ReadMode)
         until_index=query.until_index,
         statuses=[bank_pb2.TransferStatus.Name(status) for status in query.statuses],
         text=query.text,
+        kinds=query.kinds,
+        reference=query.reference,
+        value_date_min=query.value_date_min,
+        value_date_max=query.value_date_max,
         newest_first=query.newest_first,
         limit=query.limit,
         page_token=page_token,
@@ -267,7 +350,9 @@ def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, in
     return page, response.next_page_token, LogIndex(response.index), response.age_ms
 
 
-def encode_list_changes(after: str, account: str | None, limit: int, wait_ms: int, mode: ReadMode) -> bytes:
+def encode_list_changes(
+    after: str, account: str | None, limit: int, wait_ms: int, mode: ReadMode, kinds: Iterable[str] = ()
+) -> bytes:
     after, suffix = split_suffix(after)
     return ledger_pb2.ListChangesRequest(
         account=None if account is None else bank_pb2.AccountId(id=account),
@@ -276,6 +361,7 @@ def encode_list_changes(after: str, account: str | None, limit: int, wait_ms: in
         with_suffix=True,
         limit=limit,
         wait_ms=wait_ms,
+        kinds=kinds,
         read=encode_read_mode(mode),
     ).SerializeToString()
 
@@ -297,7 +383,7 @@ def _change(change: ledger_pb2.Change) -> ReadChange:
 
 
 def _transfer(transfer: ledger_pb2.Transfer) -> TransferRecord:
-    return _record(transfer, transfer.client_tx_id, transfer.source, transfer.target)
+    return _record(transfer, transfer.client_tx_id, transfer.source, transfer.target, reversed=transfer.reversed)
 
 
 def _record(
@@ -313,10 +399,26 @@ def _record(
         index=LogIndex(transfer.index),
         time_ns=TimeNs(transfer.time_ns),
         available=transfer.available if transfer.HasField("available") else None,
-        optional=values_of(transfer),
+        optional=_values(transfer),
         missing=tuple(map(AccountId, transfer.missing)),
+        reason=decode_reason(transfer.status, transfer.reason),
+        currency=_currency(transfer),
         **own,
     )
+
+
+def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) -> Values:
+    """Return the optional values of a row. Their fields have the names of the columns."""
+    values = {name: value for field, value in transfer.ListFields() if (name := field.name) in STORED}
+    if not values:
+        return NO_VALUES
+    if values.get("kind") == "currency":
+        values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
+    else:  # there it describes the row's amounts, and is not a value that was sent
+        values.pop("exponent", None)
+    for name in _LABELS.intersection(values):
+        values[name] = pack_labels(values[name])
+    return values
 
 
 def _account(account: ledger_pb2.Account) -> AccountRecord:
@@ -326,6 +428,12 @@ def _account(account: ledger_pb2.Account) -> AccountRecord:
         initial_balance=account.initial_balance,
         created_index=LogIndex(account.created_index),
         created_ns=TimeNs(account.created_ns),
+        currency=_currency(account),
+        floor=account.floor,
+        ceiling=account.ceiling if account.HasField("ceiling") else NO_CEILING,
+        state=known(_STATES, account.state, "state of an account"),
+        labels=pack_labels(account.labels) if account.labels else "",
+        updated_index=LogIndex(account.updated_index),
     )
 
 

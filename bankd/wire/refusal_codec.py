@@ -21,7 +21,24 @@ _ERROR_BY_REASON: Final[Mapping[str, type[BankError]]] = {
     "INVALID_ACCOUNT": errors.InvalidAccount,
     "LIMIT_EXCEEDED": errors.LimitExceeded,
     "INVALID_REVERSAL": errors.InvalidReversal,
+    "NOT_A_TRANSFER": errors.NotATransfer,
     "SNAPSHOT_NOT_FOUND": errors.SnapshotNotFound,
+}
+# The further reasons that the ledger records. With another code the same word is no such refusal: CreateAccount has an
+# ACCOUNT_EXISTS of its own.
+_RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
+    "ACCOUNT_CLOSED": errors.AccountClosed,
+    "CURRENCY_MISMATCH": errors.CurrencyMismatch,
+    "ACCOUNT_FROZEN": errors.AccountFrozen,
+    "CEILING_EXCEEDED": errors.CeilingExceeded,
+    "OTHER_LEG_REFUSED": errors.OtherLegRefused,
+    "CHECK_FAILED": errors.CheckFailed,
+    "ACCOUNT_EXISTS": errors.AccountTaken,
+    "ACCOUNT_NOT_EMPTY": errors.AccountNotEmpty,
+    "TOO_MANY_LABELS": errors.TooManyLabels,
+    "UNKNOWN_CURRENCY": errors.UnknownCurrency,
+    "CURRENCY_EXISTS": errors.CurrencyExists,
+    "TOO_MANY_CURRENCIES": errors.TooManyCurrencies,
 }
 _ERROR_BY_CODE: Final[Mapping[Code, type[BankError]]] = {
     Code.INVALID_ARGUMENT: errors.InvalidArgument,
@@ -56,5 +73,7 @@ def decode_refusal(body: bytes) -> Refusal:
 
 def to_error(refusal: Refusal) -> BankError:
     """The exception to raise for a refusal; a plain BankError where no class of its own fits."""
+    if refusal.code is Code.FAILED_PRECONDITION and refusal.reason in _RECORDED_ERRORS:
+        return _RECORDED_ERRORS[refusal.reason](refusal)
     by_code = _ERROR_BY_CODE.get(refusal.code, BankError)
     return _ERROR_BY_REASON.get(refusal.reason, by_code)(refusal)

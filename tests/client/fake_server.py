@@ -22,7 +22,7 @@ import attrs
 
 from bankd import __version__
 from bankd.auth.roles import UNAUTHENTICATED
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.core import Ledger
 from bankd.core.replica.refusals import not_leader
 from bankd.errors import Code, ProtocolError, Refusal
@@ -404,6 +404,8 @@ class FakeServer:
             case Write(command=SubmitTransfers(tx_ids=tx_ids)):
                 self.tx_id_counts.update(tx_ids)
                 self.batch_rows.append(len(tx_ids))
+            case Write(command=SubmitTransactions(transactions=transactions)):
+                self.tx_id_counts.update([transaction.tx_id for transaction in transactions])
             case Write(command=CreateAccount(request_id=request_id)) if request_id is not None:
                 self.tx_id_counts[request_id] += 1
             case _:
@@ -429,7 +431,7 @@ class FakeServer:
     def _respond(self, method, request):
         bank = self.bank
         match request:
-            case Write(command=CreateAccount() | SubmitTransfers() as command):
+            case Write(command=CreateAccount() | SubmitTransfers() | SubmitTransactions() as command):
                 return encode_response(method, request, bank.apply(command))
             case Read(mode=Linearizable()) if not bank.leader_id:
                 return not_leader(None)

@@ -94,4 +94,4 @@ def test_any_other_balance_is_left_to_protobuf(response):
 @given(st.binary(max_size=30) | st.lists(st.sampled_from(b"\x08\x10\x05\x85\x00"), max_size=20).map(bytes))
 def test_whatever_is_read_as_a_balance_is_what_protobuf_reads(body):
     if (read := decode_latest_balance(body)) is not None:
-        assert decode_get_balance(body) == (*read, 0)
+        assert decode_get_balance(body)[:3] == (*read, 0)

@@ -122,7 +122,7 @@ def test_answer_to_a_read_comes_back_with_its_index_and_age(answers, method, dec
     answer = data.draw(answers)
     found = {BalanceFound: "balance", AccountFound: "record", TransferFound: "record"}.get(type(answer))
     body = answered(method, STATUS_OF_T, answer, index, age_ms)
-    assert decode(body) == (getattr(answer, found) if found else answer, index, age_ms)
+    assert decode(body)[:3] == (getattr(answer, found) if found else answer, index, age_ms)
 
 
 def test_snapshot_that_does_not_cover_the_requested_index_is_a_protocol_error():

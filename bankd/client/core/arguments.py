@@ -4,13 +4,15 @@ Integers of other libraries, such as numpy, count as int. A UUID or a subclass o
 bool or a float is not an amount: the first is a mistake, and the second may have lost cents.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import date, datetime, timedelta
 from math import isnan
 from operator import index
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
+from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_time
-from bankd.types import AtLeast, LogIndex, ReadMode
+from bankd.types import AtLeast, LegKind, LogIndex, ReadMode
 
 T = TypeVar("T")
 
@@ -44,6 +46,59 @@ def money(name: str, value: object) -> int:
     return whole(name, value, " of minor units")
 
 
+def flag(name: str, value: object) -> bool:
+    """Return a switch. Raises TypeError for any other value, since a text such as "no" would be true."""
+    if type(value).__name__ not in ("bool", "bool_"):  # numpy has a class of its own
+        raise TypeError(f"{name} must be True or False, not {type(value).__name__}")
+    return bool(value)
+
+
+def day(name: str, value: object) -> str:
+    """Return a date as in 2026-11-30, or "" for None. A text is left to validation. Raises TypeError."""
+    if value is None or isinstance(value, str):
+        return text(name, value or "")
+    if isinstance(value, datetime):
+        raise TypeError(f"{name} must be a date, not a datetime, whose day depends on a time zone (call its date())")
+    if not isinstance(value, date):
+        raise TypeError(f"{name} must be a date, or a text such as 2026-11-30, not {type(value).__name__}")
+    return value.isoformat()
+
+
+def packed_labels(labels: object, *, may_remove: bool = False) -> str:
+    """Return labels as rows store them, or "" for None. With `may_remove`, a value may be None. Raises TypeError."""
+    if labels is None:
+        return ""
+    if not isinstance(labels, Mapping):
+        raise TypeError(f'labels must be a mapping such as {{"tier": "gold"}}, not {type(labels).__name__}')
+    return pack_labels(
+        {
+            text("the key of a label", key): "" if value is None and may_remove else text(f"label {key!r:.64}", value)
+            for key, value in labels.items()
+        }
+    )
+
+
+def notes(memo: object, reference: object, value_date: object, labels: str = "") -> dict[str, Any]:
+    """Return the values that describe a leg or a transaction, without the empty ones. Raises TypeError."""
+    values = {
+        "memo": text("memo", memo),
+        "reference": text("reference", reference),
+        "value_date": day("value_date", value_date),
+        "labels": labels,
+    }
+    return {name: value for name, value in values.items() if value}
+
+
+def row_kinds(kinds: Iterable[str]) -> tuple[LegKind, ...]:
+    """Return the kinds of rows that a list or a watch asks for. Raises TypeError or ValueError."""
+    if isinstance(kinds, str):
+        raise TypeError(f"kinds must be a collection such as [{str(kinds)!r:.64}], not str")
+    named = dict.fromkeys(kinds)
+    if unknown := [kind for kind in named if kind not in tuple(LegKind)]:
+        raise ValueError(f"{unknown[0]!r:.64} is not a kind of row; known are {', '.join(LegKind)}")
+    return tuple(map(LegKind, named))
+
+
 def seconds(name: str, value: object) -> float:
     """Return a time limit as a float, where infinity means no limit. Raises TypeError or ValueError."""
     if type(value) is not float:
@@ -75,8 +130,6 @@ def moment(name: str, value: object) -> int:
     elif (offset := value.utcoffset()) is None:
         raise ValueError(f"{name} has no time zone: give it one, as in datetime(2026, 11, 1, tzinfo=UTC)")
     else:
-        from datetime import datetime, timedelta  # imported late, since most programs never pass one
-
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
         ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1  # a node would refuse it

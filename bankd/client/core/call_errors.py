@@ -64,6 +64,11 @@ def outcome_unknown(idempotency_key: str, why: str) -> OutcomeUnknown:
     return OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata))
 
 
+def own_error(error: BankError, idempotency_key: str) -> BankError:
+    """Return the error of one write of a batch that failed with `error`. An OutcomeUnknown names this write's id."""
+    return outcome_unknown(idempotency_key, error.refusal.message) if isinstance(error, OutcomeUnknown) else error
+
+
 def final_error(refusal: Refusal) -> ErrorFor:
     """Return a function that makes the error of a call that is not tried again after `refusal`."""
 

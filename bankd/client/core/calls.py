@@ -11,9 +11,11 @@ from typing import Final
 
 import attrs
 
-from bankd.client.core.arguments import column, money, text, whole
+from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
 from bankd.client.core.pending import Call
-from bankd.client.core.transfers import TransferBatch, TransferRow, columns_of, with_refusal
+from bankd.client.core.records import account_of, transaction_of, transfer_of
+from bankd.client.core.refusals import nothing_to_reverse
+from bankd.client.core.transfers import TransferBatch, TransferRow, columns_of
 from bankd.client.results import (
     Account,
     AccountsPage,
@@ -23,16 +25,18 @@ from bankd.client.results import (
     Transfer,
     TransferRequest,
     TransfersPage,
-    new_transfer,
+    fast_maker,
 )
-from bankd.core.columns import OPTIONAL, Kind, needed_version
-from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers, TransferRecord
+from bankd.client.transaction_results import BalanceSum, Sums, Transaction
+from bankd.core.columns import OPTIONAL, STORED, Kind, needed_version
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.validation import (
     validate_account_id,
     validate_create_account,
     validate_transfers,
     validate_tx_id,
+    validate_value,
 )
 from bankd.errors import BankError, Code, InvalidReversal, Refusal
 from bankd.status import (
@@ -51,6 +55,7 @@ from bankd.types import (
     LINEARIZABLE,
     REVERSALS_MAX,
     AccountId,
+    Currency,
     LogIndex,
     NodeId,
     ReadMode,
@@ -60,7 +65,7 @@ from bankd.types import (
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
-from bankd.wire.hello import PROGRAM_TOO_OLD, Feature
+from bankd.wire.hello import NO_FEATURES, PROGRAM_TOO_OLD, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.snapshot_codec import snapshot_not_found
@@ -69,6 +74,7 @@ PAGE_ACCOUNTS_MAX: Final = 1000
 
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
 _TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
+_new_balance: Final = fast_maker(Balance)
 
 
 def create_account(account: str, initial_balance: int, request_id: str) -> Call[Account]:
@@ -80,7 +86,7 @@ def create_account(account: str, initial_balance: int, request_id: str) -> Call[
     def decode(body: bytes) -> Account:
         created = codec.decode_create_account(body)
         if not created.success:
-            raise to_error(_not_opened(account, created))
+            raise to_error(not_opened(account, created))
         return Account(account, initial_balance, initial_balance, created.index, 0, created.index, created.repeated)
 
     def decode_again(body: bytes) -> Account:
@@ -96,7 +102,7 @@ def get_account(account: str, mode: ReadMode) -> Call[Account]:
 
     def decode(body: bytes) -> Account:
         record, index, _age_ms = codec.decode_get_account(body)
-        return _account(record, index)
+        return account_of(record, index)
 
     return Call(Method.GET_ACCOUNT, codec.encode_get_account(account, mode), decode)
 
@@ -112,31 +118,64 @@ def get_balance(account: str, mode: ReadMode) -> Call[Balance]:
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
-    latest = decode_latest_balance(body)
-    balance, index, age_ms = codec.decode_get_balance(body) if latest is None else (*latest, 0)
-    return Balance(account, balance, index, age_ms, mode)
+    if (latest := decode_latest_balance(body)) is not None:
+        return _new_balance(account, *latest, 0, mode)
+    balance, index, age_ms, currency = codec.decode_get_balance(body)
+    return _new_balance(account, balance, index, age_ms, mode, False, currency.code, currency.exponent)
 
 
-def list_accounts(after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0) -> Call[AccountsPage]:
+def list_accounts(
+    after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0, prefix: str = "", labels: object = None
+) -> Call[AccountsPage]:
     """Build the call. An older node ignores `at_index`, so its page is accepted only if it has exactly that index."""
     after, limit = text("after", after), whole("limit", limit)
     _raise_if(validate_account_id(after, system_allowed=True) if after else None)
     _raise_if(_judge_limit(limit))
+    prefix, packed = _account_conditions(prefix, labels)
 
     def decode(body: bytes) -> AccountsPage:
         page, index, age_ms = codec.decode_list_accounts(body)
         if at_index and index != at_index:
             message = f"the node runs an older program, which cannot list the accounts as of index {at_index}"
             raise to_error(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"index": str(index)}))
-        accounts = tuple(_account(record, index) for record in page.records)
+        accounts = tuple(account_of(record, index) for record in page.records)
         next_after = page.next_after or (accounts[-1].account if page.more and accounts else "")
         return AccountsPage(accounts, page.more, index, age_ms, next_after)
 
-    return Call(Method.LIST_ACCOUNTS, codec.encode_list_accounts(after, limit, system, mode, at_index), decode)
+    body = codec.encode_list_accounts(after, limit, system, mode, at_index, prefix, packed)
+    return Call(Method.LIST_ACCOUNTS, body, decode, features=_transactions_if(prefix or packed))
+
+
+def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode) -> Call[Sums]:
+    def decode(body: bytes) -> Sums:
+        found = codec.decode_sum_balances(body)
+        return Sums(tuple([BalanceSum(one.currency, one.balance, one.accounts) for one in found.sums]), found.index)
+
+    body = codec.encode_sum_balances(*_account_conditions(prefix, labels), system, mode)
+    return Call(Method.SUM_BALANCES, body, decode, features=Feature.TRANSACTIONS)
+
+
+def _account_conditions(prefix: str, labels: object) -> tuple[str, str]:
+    prefix, packed = text("prefix", prefix), packed_labels(labels)
+    _raise_if(validate_account_id(prefix, system_allowed=True) if prefix else None)
+    _raise_if(validate_value(STORED["labels"], packed) if packed else None)
+    return prefix, packed
+
+
+def _transactions_if(is_used: object) -> Feature:
+    """Return what a node must announce if a new condition is used. An older one would ignore it, and list too much."""
+    return Feature.TRANSACTIONS if is_used else NO_FEATURES
+
+
+def list_currencies(mode: ReadMode) -> Call[tuple[Currency, ...]]:
+    def decode(body: bytes) -> tuple[Currency, ...]:
+        return codec.decode_list_currencies(body)[0]
+
+    return Call(Method.LIST_CURRENCIES, codec.encode_list_currencies(mode), decode, features=Feature.TRANSACTIONS)
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
-    """Build the call. `conditions` holds the caller's unchecked values, except that times are nanoseconds already."""
+    """Build the call. `conditions` holds the caller's unchecked values, but for times, dates and kinds."""
     account = None if conditions.account is None else AccountId(text("account", conditions.account))
     query = attrs.evolve(
         conditions,
@@ -145,22 +184,32 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         statuses=tuple(map(TransferStatus, conditions.statuses)),
         text=text("text", conditions.text),
         limit=whole("limit", conditions.limit),
+        reference=text("reference", conditions.reference),
     )
+    values = [
+        ("reference", query.reference),
+        ("value_date", query.value_date_min),
+        ("value_date", query.value_date_max),
+    ]
+    refusals = [validate_value(STORED[name], value) for name, value in values if value]
+    _raise_if(next(filter(None, refusals), None))
     _raise_if(_judge_limit(query.limit, "transfers"))
     _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
 
     def decode(body: bytes) -> TransfersPage:
         page, token, index, age_ms = codec.decode_list_transfers(body)
         balances = page.balances or repeat(None)
-        found = [_transfer(record, balance) for record, balance in zip(page.records, balances, strict=False)]
+        found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         return TransfersPage(tuple(found), token, index, age_ms, page.balance)
 
     body = codec.encode_list_transfers(query, text("page_token", page_token), mode)
-    return Call(Method.LIST_TRANSFERS, body, decode, features=Feature.HISTORY)
+    return Call(
+        Method.LIST_TRANSFERS, body, decode, features=Feature.HISTORY | _transactions_if(query.kinds or refusals)
+    )
 
 
 def list_changes(
-    account: str | None, after: str | int | None, limit: int, wait_s: float, mode: ReadMode
+    account: str | None, after: str | int | None, limit: int, wait_s: float, mode: ReadMode, kinds: Iterable[str] = ()
 ) -> Call[ChangesPage]:
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     account = None if account is None else text("account", account)
@@ -174,8 +223,11 @@ def list_changes(
         changes, reached, more, index, age_ms = codec.decode_list_changes(body)
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms)
 
-    body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode)
-    return Call(Method.LIST_CHANGES, body, decode, features=Feature.HISTORY, traced=not wait_s)
+    kinds = row_kinds(kinds)
+    body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
+    return Call(
+        Method.LIST_CHANGES, body, decode, features=Feature.HISTORY | _transactions_if(kinds), traced=not wait_s
+    )
 
 
 def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
@@ -184,9 +236,20 @@ def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
 
     def decode(body: bytes) -> Transfer:
         found, _index, _age_ms = codec.decode_get_transfer_status(body, tx_id)
-        return _transfer(found)
+        return transfer_of(found)
 
     return Call(Method.GET_TRANSFER_STATUS, codec.encode_get_transfer_status(tx_id, mode), decode)
+
+
+def get_transaction(tx_id: str, mode: ReadMode) -> Call[Transaction]:
+    tx_id = text("tx_id", tx_id)
+    _raise_if(validate_tx_id(tx_id))
+
+    def decode(body: bytes) -> Transaction:
+        return transaction_of(codec.decode_get_transaction(body)[0])
+
+    body = codec.encode_get_transaction(tx_id, mode)
+    return Call(Method.GET_TRANSACTION, body, decode, features=Feature.TRANSACTIONS)
 
 
 def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: object) -> TransferRow:
@@ -209,10 +272,9 @@ def reversal_row(original: Transfer, amount: int, tx_id: str, **given: object) -
     """Return a transfer that pays back `amount` of `original`. Raises InvalidReversal if nothing is left of it."""
     if original.status is not TransferStatus.COMMITTED_OK or (amount == 0 and original.reversed == original.amount):
         moved = "was reversed already" if original.reversed else "moved no money"
-        ids = {"reverses": original.tx_id, "available": "0", "needed": str(amount)}
-        message = f"transfer {original.tx_id} {moved}: nothing is left to reverse, and nothing was sent"
-        raise to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=ids))
-    return transfer_row(original.target, original.source, amount, tx_id, reverses=original.tx_id, **given)
+        raise nothing_to_reverse(original.tx_id, f"transfer {original.tx_id} {moved}", amount)
+    given |= {"reverses": original.tx_id, "currency": original.currency}
+    return transfer_row(original.target, original.source, amount, tx_id, **given)
 
 
 def reversal_error(original: Transfer, error: BankError) -> BankError:
@@ -333,18 +395,11 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int) -> Call[SnapshotPart]:
     return Call(Method.READ_SNAPSHOT, body, decode)
 
 
-def _transfer(record: TransferRecord, balance: int | None = None) -> Transfer:
-    fields = (record.source, record.target, record.amount, record.status, record.index, record.time_ns)
-    later = {"reversed": record.reversed, "reversals": record.reversals, "balance": balance, "missing": record.missing}
-    transfer = new_transfer(record.tx_id, *fields, record.available, **later, **record.optional)
-    return with_refusal(transfer)
-
-
 def _change(change: codec.ReadChange) -> Change:
     position, record, balance = change
     if isinstance(record, AccountRecord):
-        return Change(position, account=_account(record, record.created_index))
-    return Change(position, transfer=_transfer(record, balance))
+        return Change(position, account=account_of(record, record.created_index))
+    return Change(position, transfer=transfer_of(record, balance))
 
 
 def past_balance(account: str, page: TransfersPage, index: int | None, mode: ReadMode) -> Balance:
@@ -361,12 +416,7 @@ def past_balance(account: str, page: TransfersPage, index: int | None, mode: Rea
     return Balance(account, page.balance, page.index, page.age_ms, mode)
 
 
-def _account(record: AccountRecord, index: LogIndex) -> Account:
-    created = (record.created_index, record.created_ns)
-    return Account(record.account, record.balance, record.initial_balance, *created, index)
-
-
-def _not_opened(account: str, created: AccountCreated) -> Refusal:
+def not_opened(account: str, created: AccountCreated) -> Refusal:
     repeat_note = f" (recorded at index {created.index}, nothing moved now)" if created.repeated else ""
     if created.limit_exceeded:
         message = (

@@ -9,8 +9,8 @@ bytes arrived, or time passed. Then it does what the core asks for:
     wake_at           when to call `handle_timers`
 
 The life of a call
-1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. Single transfers of many
-   callers share requests (coalescer.py).
+1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. Single transfers and
+   transactions of many callers share requests (coalescer.py).
 2. It is sent with a number of its own. The answer with that number ends it.
 3. After a refusal or a lost connection it is sent again with the same ids. That happens immediately if the refusal
    names a leader or if the first try lost its connection, and otherwise after a backoff. Callers that have stopped
@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
+from bankd.client.core.batches import AnyRow, Row
 from bankd.client.core.call_errors import (
     ErrorFor,
     closed_error,
@@ -43,7 +44,6 @@ from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.core.connector import Action, Connector
 from bankd.client.core.pending import AnyPending, Call, Pending, Request
-from bankd.client.core.transfers import TransferRow
 from bankd.client.options import ClientOptions
 from bankd.client.retry import Backoff
 from bankd.errors import BankError, Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
@@ -51,7 +51,6 @@ from bankd.tracing.setup import is_on
 from bankd.types import ClusterId
 from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind
 from bankd.wire.hello import decode_hello
-from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal, to_error
 
 if TYPE_CHECKING:
@@ -78,7 +77,7 @@ class ClientCore:
         self._connector = Connector(options, self._backoff, traced=self._spans is not None)
         self._coalescer = Coalescer()
         self._queue: list[Request] = []
-        self._backlog: deque[Request | TransferRow] = deque()
+        self._backlog: deque[Request | AnyRow] = deque()
         self._last_call_id = 0
         self._has_cancelled = False  # some calls were cancelled, and their requests are not dropped yet
         self.closed = False
@@ -131,8 +130,8 @@ class ClientCore:
             raise
         return pending
 
-    def submit_transfer(self, row: TransferRow, now: float) -> None:
-        """Start a transfer that may share a request with others. The caller has set `row.deadline`."""
+    def submit_transfer(self, row: AnyRow, now: float) -> None:
+        """Start a transfer or a transaction that may share a request with others. The caller has set `row.deadline`."""
         self._start(row, row, now)
 
     def idle_connection(self, call: Call[T]) -> Connection | None:
@@ -272,7 +271,7 @@ class ClientCore:
 
     # Starting
 
-    def _start(self, item: Request | TransferRow, pending: Pending[T], now: float) -> None:
+    def _start(self, item: Request | AnyRow, pending: Pending[T], now: float) -> None:
         if self.closed:
             pending.error, pending.done = closed_error(None, pending.idempotency_key), True
             return
@@ -280,8 +279,8 @@ class ClientCore:
             pending.error, pending.done = deadline_error(None, None, pending.idempotency_key), True
             return
         if self._spans is not None:
-            if isinstance(item, TransferRow):
-                pending.span = self._spans.begin(Method.SUBMIT_TRANSFERS)
+            if isinstance(item, Row):
+                pending.span = self._spans.begin(item.method)
             elif item.call.traced:
                 pending.span = self._spans.begin(item.call.method)
         self.wake_at = min(self.wake_at, pending.deadline)
@@ -290,11 +289,11 @@ class ClientCore:
         else:
             self._admit(item, pending, now)
 
-    def _admit(self, item: Request | TransferRow, pending: Pending[T], now: float) -> None:
+    def _admit(self, item: Request | AnyRow, pending: Pending[T], now: float) -> None:
         self._in_flight += 1
         pending.admitted = True
         connection = self._connector.current
-        if isinstance(item, TransferRow):
+        if isinstance(item, Row):
             self._coalescer.rows.append(item)
         elif connection is not None:
             self._send(connection, item, now)
@@ -543,7 +542,7 @@ def _make_spans() -> "CallSpans | None":
     return CallSpans()
 
 
-def _callers(item: Request | TransferRow) -> Iterator[AnyPending]:
+def _callers(item: Request | AnyRow) -> Iterator[AnyPending]:
     """Return the callers that still wait for a request or a row."""
-    pendings: Sequence[AnyPending] = (item,) if isinstance(item, TransferRow) else item.pendings
+    pendings: Sequence[AnyPending] = (item,) if isinstance(item, Row) else item.pendings
     return (pending for pending in pendings if not pending.done)

@@ -1,8 +1,10 @@
-"""Send the single transfers of many callers together.
+"""Send the single transfers and transactions of many callers together.
 
 The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
 and a lone caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
+
+Transactions do the same, in requests of their own. Here both are called rows (batches.py).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
 So after a refusal that the rows might not get alone, they are sent again separately (`rows_after`, `split`).
@@ -10,12 +12,10 @@ So after a refusal that the rows might not get alone, they are sent again separa
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Final, cast
+from typing import Any, Final, cast
 
+from bankd.client.core.batches import AnyRow, Batch
 from bankd.client.core.pending import Call, Request
-from bankd.client.core.transfers import TransferRow, batch_of, lone_call
-from bankd.client.results import Transfer
-from bankd.core.ledger.validation import validate_transfers
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX
 from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
@@ -30,7 +30,7 @@ class Coalescer:
     """The rows that wait to be sent, and a count of the shared requests in progress."""
 
     def __init__(self) -> None:
-        self.rows: list[TransferRow] = []
+        self.rows: list[AnyRow] = []
         self._under_way = 0
 
     @property
@@ -38,20 +38,20 @@ class Coalescer:
         """Whether `take` may be called now."""
         return bool(self.rows) and self._under_way < GATHERED_IN_PROGRESS_MAX
 
-    def take(self) -> tuple[Request | None, list[tuple[TransferRow, Refusal]]]:
+    def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
         """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
-        if len(self.rows) == 1 and (call := lone_call(self.rows[0])) is not None:
+        if len(self.rows) == 1 and (call := self.rows[0].lone_call()) is not None:
             rows, self.rows = self.rows, []
             return self._request(call, rows), []
         rows = self._take_rows()
-        batch, refused = batch_of(rows), []
-        if validate_transfers(batch.command) is not None:  # rare: find the invalid rows
+        batch, refused = _batch_of(rows), []
+        if batch.validate() is not None:  # rare: find the invalid rows
             refused = [(row, refusal) for row in rows if (refusal := _validate_row(row)) is not None]
             invalid = {id(row) for row, _refusal in refused}
             rows = [row for row in rows if id(row) not in invalid]
             if not rows:
                 return None, refused
-            batch = batch_of(rows)
+            batch = _batch_of(rows)
         return self._request(batch.call(), rows), refused
 
     def split(self, refused: Request, rows_max: int) -> list[Request]:
@@ -60,33 +60,34 @@ class Coalescer:
         The refused try does not count, since a lone caller would not have made it. Earlier tries do: if one may have
         taken effect, that holds for each row.
         """
-        rows = [row for row in cast("Sequence[TransferRow]", refused.pendings) if not row.done]
+        rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]
         parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
-        requests = [self._request(batch_of(part).call(), part) for part in parts]
+        requests = [self._request(_batch_of(part).call(), part) for part in parts]
         for request in requests:
             request.tries, request.in_doubt = refused.tries - 1, refused.in_doubt
             if refused.refusal is not None and refused.refusal.retryable:
                 request.refusal = refused.refusal  # it waits, so callers whose time ends meanwhile must be left out
         return requests
 
-    def _request(self, call: Call[list[Transfer]], rows: Sequence[TransferRow]) -> Request:
+    def _request(self, call: Call[list[Any]], rows: Sequence[AnyRow]) -> Request:
         self._under_way += 1
         deadline = max([row.deadline for row in rows])
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
 
-    def _take_rows(self) -> list[TransferRow]:
-        """Remove and return the next rows that need the same cluster version as the first one.
+    def _take_rows(self) -> list[AnyRow]:
+        """Remove and return the next rows that have the kind of the first one, and need the same cluster version.
 
         Others are never sent with them, because a cluster that does not accept memos yet refuses the whole request.
         """
         rows = self.rows[:GATHERED_ROWS_MAX]
         del self.rows[:GATHERED_ROWS_MAX]
-        since = rows[0].since
-        others = [row for row in rows if row.since != since]
+        kind, since = type(rows[0]), rows[0].since
+        others = [row for row in rows if row.since != since or type(row) is not kind]
         if others:
-            self.rows[:0] = others
-            rows = [row for row in rows if row.since == since]
-        return rows
+            rows = [row for row in rows if row.since == since and type(row) is kind]
+        count = kind.fitting(rows)
+        self.rows[:0] = others + rows[count:]
+        return rows[:count]
 
     def ended(self) -> None:
         """Record that a shared request was answered or given up."""
@@ -106,12 +107,16 @@ def rows_after(refusal: Refusal, request: Request) -> int | None:
     return (rows + 1) // 2 if is_too_large else None
 
 
-def _without_finished(rows: Sequence[TransferRow]) -> tuple[Sequence[TransferRow], Call[list[Transfer]]]:
+def _batch_of(rows: Sequence[AnyRow]) -> Batch[Any]:
+    return rows[0].batch(rows)
+
+
+def _without_finished(rows: Sequence[AnyRow]) -> tuple[Sequence[AnyRow], Call[list[Any]]]:
     """Return the rows whose callers still wait, and a call for only these."""
     rows = [row for row in rows if not row.done]
-    return rows, batch_of(rows).call()
+    return rows, _batch_of(rows).call()
 
 
-def _validate_row(row: TransferRow) -> Refusal | None:
+def _validate_row(row: AnyRow) -> Refusal | None:
     """Return why this row cannot be sent, or None. One bad row must not spoil the request of the others."""
-    return validate_transfers(batch_of([row]).command)
+    return _batch_of([row]).validate()

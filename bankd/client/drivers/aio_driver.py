@@ -24,18 +24,17 @@ import anyio
 import attrs
 from anyio.abc import ByteStream, TaskGroup
 
+from bankd.client.core.batches import Batch, Row, result_of, send_batches
 from bankd.client.core.call_errors import describe
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import Connection
 from bankd.client.core.connector import OpenConnection
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import AnyPending, Call, Pending
-from bankd.client.core.transfers import TransferBatch, TransferRow, result_of, send_batches
 from bankd.client.drivers.environment import SYSTEM, Environment, connect_tcp, connect_to_first
 from bankd.client.drivers.loop_adapters import Event, Loop, Transport, running_loop
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.options import ONE_TRY, ClientOptions, split_address
-from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.types import ClusterId
 
@@ -203,13 +202,13 @@ class AioDriver:
         await self.wait(pending)
         return pending.take()
 
-    async def run_transfer(self, row: TransferRow, timeout_s: float) -> Transfer:
-        """Send one transfer together with those of other callers."""
+    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+        """Send one transfer or transaction together with those of other callers."""
         self.submit_transfer(row, timeout_s)
         await self.wait(row)
         return result_of(row)
 
-    async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
         return await send_batches(self, batches, repeat(timeout_s))
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
@@ -228,8 +227,8 @@ class AioDriver:
         now = self.now()
         return self._core.submit(call, now + timeout_s, now)
 
-    def submit_transfer(self, row: TransferRow, timeout_s: float) -> None:
-        """Start a transfer that may share a request with others. `flush` sends it."""
+    def submit_transfer(self, row: Row[T], timeout_s: float) -> None:
+        """Start a transfer or a transaction that may share a request with others. `flush` sends it."""
         now = self.now()
         row.deadline = now + timeout_s
         self._core.submit_transfer(row, now)

@@ -5,10 +5,9 @@ from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
+from bankd.client.core.batches import Batch, Row
 from bankd.client.core.pending import Call
-from bankd.client.core.transfers import TransferBatch, TransferRow
 from bankd.client.options import ONE_TRY
-from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
 
 P = ParamSpec("P")
@@ -37,10 +36,10 @@ class Driver(Protocol):
 
     async def run(self, call: Call[T], timeout_s: float) -> T: ...
 
-    async def run_transfer(self, row: TransferRow, timeout_s: float) -> Transfer:
-        """Make one transfer. A failure is in the result, except for InvalidArgument, which is raised."""
+    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+        """Make one transfer or transaction. A failure is in the result, except for InvalidArgument, which is raised."""
 
-    async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
         """Send the batches, and return one result for each row, in order. Each batch has `timeout_s` seconds."""
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:

@@ -16,15 +16,13 @@ from typing import Any, Self, TypeVar
 
 import attrs
 
+from bankd.client.core.batches import Batch, Row, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
-from bankd.client.core.transfers import TransferBatch, TransferRow, batch_of, lone_call, send_batches
 from bankd.client.drivers.base import run_blocking
 from bankd.client.drivers.sockets import Sockets
 from bankd.client.options import ONE_TRY, ClientOptions
-from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
-from bankd.core.ledger.validation import validate_transfers
 from bankd.errors import BankError, DeadlineExceeded
 from bankd.wire.refusal_codec import to_error
 
@@ -108,20 +106,20 @@ class SyncDriver:
             except RuntimeError:
                 pass  # it was not acquired
 
-    async def run_transfer(self, row: TransferRow, timeout_s: float) -> Transfer:
-        call = lone_call(row)
+    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+        call = row.lone_call()
         if call is None:
-            batch = batch_of([row])
-            if (refusal := validate_transfers(batch.command)) is not None:
+            batch = row.batch([row])
+            if (refusal := batch.validate()) is not None:
                 raise to_error(refusal)
             call = batch.call()
         try:
-            [transfer] = await self.run(call, timeout_s)
+            [result] = await self.run(call, timeout_s)
         except BankError as error:
-            [transfer] = batch_of([row]).failed(error)
-        return transfer
+            [result] = row.batch([row]).failed(error)
+        return result
 
-    async def run_batches(self, batches: Iterable[TransferBatch], timeout_s: float) -> list[Transfer]:
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
         ours = self._ours()
         give_up_at = time.monotonic() + timeout_s

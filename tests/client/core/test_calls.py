@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from bankd.client import AtLeast, BankClient, RetryPolicy, Stale, SyncBankClient, TransferRequest
+from bankd.core.ledger.queries import ListTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import (
     AccountExists,
@@ -103,7 +104,8 @@ async def test_history_is_linearizable_unless_the_call_says_otherwise(connect, s
         await client.list_transfers(read=Stale())
         await client.get_balance_at("a", index=1, read=Stale())
     reads = [decode_request(method, body) for method, body in server.requests]
-    assert [read.mode for read in reads if isinstance(read, Read)] == [LINEARIZABLE, LINEARIZABLE, Stale(), Stale()]
+    modes = [read.mode for read in reads if isinstance(read, Read) and isinstance(read.query, ListTransfers)]
+    assert modes == [LINEARIZABLE, LINEARIZABLE, Stale(), Stale()]
 
 
 @every_client

@@ -1,0 +1,114 @@
+"""Define what transfers and transactions have in common: they travel in batches, and each gets a result of its own.
+
+A refusal that the ledger recorded is a result here, and its `error` is the exception that a caller may raise. A whole
+request fails only if it gets no such answer.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
+
+import attrs
+
+from bankd.client.core.pending import Call, Pending
+from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.errors import BankError, InvalidArgument, Refusal
+from bankd.wire.methods import Method
+
+T = TypeVar("T")
+
+BATCHES_AHEAD_MAX: Final = 8  # requests of one `transfer_many` or `submit_many` in progress
+
+
+class Batch(Protocol[T]):
+    """Writes of one kind that travel as one request."""
+
+    def validate(self) -> Refusal | None:
+        """Return why it cannot be sent, or None."""
+
+    def call(self) -> Call[list[T]]:
+        """Return the call for this batch. Its result is a list with one result for each write."""
+
+    def failed(self, error: BankError) -> list[T]:
+        """Return the results of writes that all failed with `error`. Each OutcomeUnknown names its own write's id."""
+
+
+@attrs.define(eq=False)
+class Row(Pending[T]):
+    """One write of one caller, which may be sent together with others. Its id is the `idempotency_key`."""
+
+    method: ClassVar[Method]
+    since: int = CLUSTER_VERSION_FIRST  # the cluster version that its fields need
+
+    @classmethod
+    def batch(cls, rows: Sequence[Self]) -> Batch[T]:
+        """Return the rows of many callers as one batch."""
+        raise NotImplementedError
+
+    @classmethod
+    def fitting(cls, rows: Sequence[Self]) -> int:
+        """Return how many of these rows, from the first on, fit into one request."""
+        return len(rows)
+
+    def lone_call(self) -> Call[list[T]] | None:
+        """Return a call for only this row, if it is certainly valid. Otherwise it must go through `batch`."""
+        raise NotImplementedError
+
+
+AnyRow = Row[Any]
+
+
+def result_of(row: Row[T]) -> T:
+    """Return the result of a row that is done.
+
+    Raises:
+      InvalidArgument: the row is invalid, and was not sent.
+    """
+    if row.result is not None:
+        return row.result
+    assert row.error is not None, "neither result nor error"
+    if isinstance(row.error, InvalidArgument):
+        raise row.error
+    [failed] = row.batch([row]).failed(row.error)
+    return failed
+
+
+class Sender(Protocol):
+    """The methods of a driver that `send_batches` needs."""
+
+    def submit(self, call: Call[T], timeout_s: float) -> Pending[T]: ...
+
+    def flush(self) -> None:
+        """Send what can be sent."""
+
+    async def wait(self, pending: Pending[T]) -> None: ...
+
+    def cancel(self, pendings: Iterable[Pending[T]]) -> None: ...
+
+
+async def send_batches(sender: Sender, batches: Iterable[Batch[T]], limits_s: Iterator[float]) -> list[T]:
+    """Send batches, BATCHES_AHEAD_MAX of them at a time, and return the results of their writes in order.
+
+    Each batch takes its timeout from `limits_s`. The timeout starts when the batch is drawn from `batches`.
+    """
+    results: list[T] = []
+    under_way: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
+
+    async def finish_first() -> None:
+        batch, pending = under_way[0]
+        await sender.wait(pending)
+        results.extend(pending.take() if pending.error is None else batch.failed(pending.error))
+        under_way.popleft()
+
+    try:
+        for batch in batches:
+            under_way.append((batch, sender.submit(batch.call(), next(limits_s))))
+            sender.flush()
+            if len(under_way) == BATCHES_AHEAD_MAX:
+                await finish_first()
+        while under_way:
+            await finish_first()
+    except BaseException:
+        sender.cancel([pending for _batch, pending in under_way])
+        raise
+    return results

@@ -1,0 +1,121 @@
+"""Turn the ledger's records into the results of a client."""
+
+from collections.abc import Sequence
+from datetime import date
+from typing import Any, Final
+
+from bankd.client.core.refusals import recorded_error
+from bankd.client.results import NO_FIELDS, Account, Fields, Transfer, new_transfer
+from bankd.client.transaction_results import Transaction, new_transaction
+from bankd.core.columns import Values
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.errors import ProtocolError
+from bankd.types import AccountState, LegKind, Reason
+
+# The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
+_AS_THEY_ARE: Final = frozenset({"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked"})
+_FLAGS: Final = frozenset({"up_to", "sweep", "force"})
+_BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
+
+
+def labels_of(packed: str) -> Fields:
+    return Fields(unpack_labels(packed)) if packed else NO_FIELDS
+
+
+def fields_of(values: Values) -> dict[str, Any]:
+    """Return the values of a row or a leg as keyword arguments for `Transfer`.
+
+    Raises:
+      ProtocolError: a value is unknown to this program.
+    """
+    fields: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
+    try:
+        for name, value in values.items():
+            if name in _AS_THEY_ARE:
+                fields[name] = value
+            elif name in _FLAGS:
+                fields[name] = bool(value)
+            elif name in _BOUNDS or name == "exponent":
+                settings[name] = value
+            elif name in ("exist_ok", "is_default"):
+                settings[name] = bool(value)
+            elif name == "kind":
+                fields[name] = LegKind(value)
+            elif name == "labels":
+                fields[name] = labels_of(value)
+            elif name == "account_labels":
+                settings[name] = labels_of(value)
+            elif name == "state":
+                settings[name] = AccountState(value)
+            elif name == "value_date":
+                fields[name] = date.fromisoformat(value)
+    except ValueError as error:
+        raise ProtocolError(f"a row has a value that this program does not know: {error}") from None
+    if settings:
+        fields["settings"] = Fields(settings)
+    return fields
+
+
+def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
+    """Return the result for a row of any kind. `balance` is that of the account whose history it is in."""
+    fields = fields_of(record.optional) if record.optional else {}
+    if record.currency.code:
+        fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
+    transfer = new_transfer(
+        *(record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns),
+        available=record.available,
+        reversed=record.reversed,
+        reversals=record.reversals,
+        balance=balance,
+        missing=record.missing,
+        **fields,
+    )
+    return with_refusal(transfer, record.reason)
+
+
+def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
+    """Give a recorded row, which no caller has seen yet, the `error` that `reason` stands for."""
+    if not recorded.ok:
+        object.__setattr__(recorded, "error", recorded_error(recorded, reason))
+    return recorded
+
+
+def transaction_of(records: Sequence[TransferRecord]) -> Transaction:
+    """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
+    rows = list(map(transfer_of, records))
+    first, legs = rows[0], tuple(rows[1:] or rows)
+    causes = [number for number, leg in enumerate(legs, 1) if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
+    number = causes[0] if causes else 0
+    decisive = legs[number - 1] if number else first
+    notes = (first.memo, first.reference, first.value_date, first.labels, first.caller)
+    return new_transaction(
+        first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, *notes
+    )
+
+
+def header_of(transaction: Transaction) -> Transfer:
+    """Return the row that has the id of a transaction that took effect. With a single leg, that is the leg."""
+    if len(transaction.legs) == 1:
+        return transaction.legs[0]
+    same = ("memo", "reference", "value_date", "labels", "caller", "repeated")
+    return new_transfer(
+        *(transaction.tx_id, "", "", 0, transaction.status, transaction.index, transaction.time_ns),
+        kind=LegKind.TRANSACTION,
+        legs=len(transaction.legs),
+        **{name: getattr(transaction, name) for name in same},
+    )
+
+
+def account_of(record: AccountRecord, index: int) -> Account:
+    return Account(
+        *(record.account, record.balance, record.initial_balance, record.created_index, record.created_ns, index),
+        currency=record.currency.code,
+        exponent=record.currency.exponent,
+        floor=record.floor,
+        ceiling=record.ceiling,
+        state=record.state,
+        labels=labels_of(record.labels),
+        updated_index=record.updated_index,
+    )

@@ -1,0 +1,117 @@
+"""Make the errors for what the ledger decided about a row: a refusal that it recorded, or an id conflict.
+
+The messages are in the past tense, since a retry gets the recorded refusal whatever the accounts hold by then. Each
+amount in them comes with its unit.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from bankd.client.results import Transfer, rfc3339
+from bankd.errors import BankError, Code, Refusal
+from bankd.types import CURRENCIES_MAX, LABELS_BYTES_MAX, LABELS_MAX, REVERSALS_MAX, LegKind, Reason
+from bankd.wire.refusal_codec import to_error
+
+_WITH_NEEDED: Final = (Reason.INSUFFICIENT_FUNDS, Reason.INVALID_REVERSAL, Reason.CEILING_EXCEEDED)
+
+
+def recorded_error(row: Transfer, reason: Reason) -> BankError:
+    """Return the error of a refused row. If its transaction has several legs, the message names the leg."""
+    ids = _ids(row)
+    if row.reverses:
+        ids["reverses"] = row.reverses
+    if row.currency and row.kind is not LegKind.UPDATE:
+        ids["currency"] = row.currency
+    if reason in _WITH_NEEDED:
+        ids |= {"available": str(row.available or 0), "needed": str(row.amount)}
+    elif row.available is not None:
+        ids["available"] = str(row.available)
+    if row.missing:
+        ids["missing"] = ",".join(row.missing)
+    message = _cause(row, reason)
+    if row.leg:
+        ids |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
+        message = f"leg {row.leg} of {row.legs}: {message}"
+    if row.repeated:
+        message += f" (recorded at {rfc3339(row.time_ns)}, nothing moved now)"
+    return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=ids))
+
+
+def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> BankError:
+    """Return the error for an id that is recorded with other fields. `row` is the leg that differs, if one does."""
+    ids = {**({} if row is None else _ids(row)), "client_tx_id": tx_id, "differs": ",".join(differs)}
+    message = f"id {tx_id if row is None else row.tx_id} is recorded with other fields: {', '.join(differs)}"
+    if row is not None and row.leg:
+        ids["leg"] = str(row.leg)
+        message = f"leg {row.leg} of {row.legs}: {message}"
+    return to_error(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=ids))
+
+
+def malformed(row: Transfer) -> BankError:
+    return to_error(
+        Refusal(Code.INVALID_ARGUMENT, "COMMAND_MALFORMED", "the transfer is malformed", metadata=_ids(row))
+    )
+
+
+def nothing_to_reverse(original: str, why: str, needed: int = 0) -> BankError:
+    """Return the error of a reversal that is not even sent."""
+    ids = {"reverses": original, "available": "0", "needed": str(needed)}
+    message = f"{why}: nothing is left to reverse, and nothing was sent"
+    return to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=ids))
+
+
+def _ids(row: Transfer) -> dict[str, str]:
+    if row.target:
+        return {"client_tx_id": row.tx_id, "from": row.source, "to": row.target}
+    return {"client_tx_id": row.tx_id, "account": row.source} if row.source else {"client_tx_id": row.tx_id}
+
+
+def _cause(row: Transfer, reason: Reason) -> str:
+    source, target = row.source, row.target
+    either = f"{source} or {target}" if target else source
+    unit = f"(minor units of {row.currency})" if row.currency else "(minor units)"
+    match reason:
+        case Reason.INSUFFICIENT_FUNDS:
+            return f"{source} had {row.available}, {row.amount} needed {unit}"
+        case Reason.INVALID_ACCOUNT:
+            return f"{' and '.join(row.missing) or either} did not exist"
+        case Reason.INVALID_REVERSAL if not row.available:
+            return (
+                f"nothing of transfer {row.reverses} could be reversed (all was returned, it had the limit of "
+                f"{REVERSALS_MAX} reversals, it moved no money between these accounts, or it is a reversal itself)"
+            )
+        case Reason.INVALID_REVERSAL:
+            return f"{row.available} of transfer {row.reverses} was left to reverse, {row.amount} needed {unit}"
+        case Reason.ACCOUNT_CLOSED:
+            return f"{either} was closed"
+        case Reason.CURRENCY_MISMATCH if row.currency:
+            return f"{either} did not have the currency {row.currency}"
+        case Reason.CURRENCY_MISMATCH:
+            return f"{either} did not have the default currency (name the currency of both accounts)"
+        case Reason.ACCOUNT_FROZEN:
+            return f"{source} allowed no debits, or {target} no credits"
+        case Reason.CEILING_EXCEEDED:
+            return f"{target} had room for {row.available} below its ceiling, {row.amount} needed {unit}"
+        case Reason.OTHER_LEG_REFUSED:
+            return f"{'a' if row.kind is LegKind.TRANSACTION else 'another'} leg of the transaction was refused"
+        case Reason.CHECK_FAILED:
+            wanted = ", ".join([f"{name} {value}" for name, value in sorted(row.settings.items())])
+            return f"the check of {source} found {row.available}, and asked for {wanted} {unit}"
+        case Reason.ACCOUNT_EXISTS:
+            return f"{source} existed already{', with another currency' if row.settings.get('exist_ok') else ''}"
+        case Reason.ACCOUNT_NOT_EMPTY:
+            return f"{source} could not be closed, because its balance was not 0"
+        case Reason.TOO_MANY_LABELS:
+            return (
+                f"{source} would have had more than {LABELS_MAX} labels, or more than {LABELS_BYTES_MAX} bytes of them"
+            )
+        case Reason.UNKNOWN_CURRENCY:
+            return f"the bank did not have the currency {row.currency} (add it first)"
+        case Reason.CURRENCY_EXISTS if row.settings.get("is_default"):
+            return f"the default currency had another code, or another currency had the code {row.currency}"
+        case Reason.CURRENCY_EXISTS:
+            return f"the bank had {row.currency} already, with another exponent or as its default currency"
+        case Reason.TOO_MANY_CURRENCIES:
+            return f"the bank had {CURRENCIES_MAX} currencies already, which is the limit"
+        case _:
+            return f"a balance of {either} would have left its range"

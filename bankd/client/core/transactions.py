@@ -1,0 +1,233 @@
+"""Batch transactions, and give each transaction and each of its legs its outcome.
+
+A transaction is validated and encoded in the task of its caller, so a faulty one never meets the others. A request is
+then the bytes of its transactions, one after the other, which is how protobuf writes a repeated field.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import Any, ClassVar, Final, Self
+
+import attrs
+
+from bankd.client.core.arguments import notes, packed_labels, text, whole
+from bankd.client.core.batches import Row
+from bankd.client.core.call_errors import own_error
+from bankd.client.core.pending import Call
+from bankd.client.core.records import fields_of, with_refusal
+from bankd.client.core.refusals import id_conflict
+from bankd.client.results import Transfer, new_transfer
+from bankd.client.transaction_results import Transaction, TransactionRequest, new_transaction
+from bankd.core.columns import NO_VALUES
+from bankd.core.ledger import commands
+from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone
+from bankd.core.ledger.leg_validation import validate_transaction
+from bankd.errors import BankError, InvalidArgument, ProtocolError
+from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
+from bankd.wire.client_codec import without_repeated_transactions
+from bankd.wire.frames import REQUEST_BYTES_MAX
+from bankd.wire.hello import Feature
+from bankd.wire.methods import Method
+from bankd.wire.refusal_codec import to_error
+from bankd.wire.transactions import decode_transactions_done, transactions_request
+
+GATHERED_LEGS_MAX: Final = 1024  # so many fit into a request even with the longest ids, texts and labels
+
+assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
+
+_OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.TRANSFER  # globals are faster
+_NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
+_ONLY_LEGS: Final = frozenset({Leg})
+
+
+@attrs.define(eq=False, kw_only=True)
+class TransactionRow(Row[Transaction]):
+    """One valid transaction of one caller. `body` is a request with only this one."""
+
+    method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
+    transaction: commands.Transaction
+    body: bytes
+
+    @classmethod
+    def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
+        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]))
+
+    @classmethod
+    def fitting(cls, rows: Sequence[Self]) -> int:
+        return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([len(row.transaction.legs) for row in rows])])
+
+    def lone_call(self) -> Call[list[Transaction]]:
+        return self.batch([self]).call()
+
+
+@attrs.frozen
+class TransactionBatch:
+    """Valid transactions that travel as one request."""
+
+    transactions: Sequence[commands.Transaction]
+    body: bytes
+
+    def validate(self) -> None:
+        return None
+
+    def call(self) -> Call[list[Transaction]]:
+        method, features = Method.SUBMIT_TRANSACTIONS, Feature.TRANSACTIONS
+        return Call(method, self.body, self.decode, write=True, features=features, decode_again=self.decode_again)
+
+    def decode_again(self, body: bytes) -> list[Transaction]:
+        """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
+        return self.decode(without_repeated_transactions(body))
+
+    def decode(self, body: bytes) -> list[Transaction]:
+        return self.read(decode_transactions_done(body, len(self.transactions)))
+
+    def read(self, done: TransactionsDone) -> list[Transaction]:
+        """Return the result of each transaction. Raises ProtocolError if an outcome does not fit its transaction."""
+        exponents = {currency.code: currency.exponent for currency in done.currencies}
+        return [_result(one, outcome, exponents) for one, outcome in zip(self.transactions, done.outcomes, strict=True)]
+
+    def failed(self, error: BankError) -> list[Transaction]:
+        return [_unrecorded(one, _NO_OUTCOME, {}, own_error(error, one.tx_id)) for one in self.transactions]
+
+
+def transaction_row(
+    legs: Iterable[Leg], tx_id: str, memo: str, reference: str, value_date: object, labels: object
+) -> TransactionRow:
+    """Return a transaction that may travel with others. Raises TypeError or InvalidArgument."""
+    values = NO_VALUES
+    if not (memo == reference == "" and value_date is labels is None):
+        values = notes(memo, reference, value_date, packed_labels(labels))
+    transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
+    if (refusal := validate_transaction(transaction)) is not None:
+        raise to_error(refusal)
+    body = transactions_request((transaction,)).SerializeToString()
+    return TransactionRow(transaction.tx_id, transaction=transaction, body=body)
+
+
+def _legs(given: Iterable[Leg]) -> tuple[Leg, ...]:
+    if type(given) is not list and (isinstance(given, str | bytes | dict | set) or not hasattr(given, "__iter__")):
+        raise TypeError(f'legs must be a list such as [legs.transfer("ann", "bob", 100)], not {type(given).__name__}')
+    legs = tuple(given)
+    if not _ONLY_LEGS.issuperset(map(type, legs)):
+        number, leg = next((number, leg) for number, leg in enumerate(legs, 1) if type(leg) is not Leg)
+        raise TypeError(f"leg {number} must be made by a function of bankd.client.legs, and is a {type(leg).__name__}")
+    return legs
+
+
+def batches(
+    requests: Iterable[TransactionRequest], batch_size: int, make_id: Callable[[], str]
+) -> Iterable[TransactionBatch]:
+    """Cut transactions into batches of `batch_size` legs. A sequence is validated at once, an iterator as it goes."""
+    batch_size = whole("batch_size", batch_size)
+    if not 1 <= batch_size <= BATCH_LEGS_MAX:
+        raise ValueError(f"batch_size must be 1 to {BATCH_LEGS_MAX} legs, not {batch_size}")
+    made = _batches((_numbered_row(*one, make_id) for one in enumerate(requests)), batch_size)
+    return list(made) if isinstance(requests, Sequence) else made
+
+
+def _batches(rows: Iterable[TransactionRow], legs_max: int) -> Iterator[TransactionBatch]:
+    gathered: list[TransactionRow] = []
+    legs = size = 0
+    for row in rows:
+        legs, size = legs + len(row.transaction.legs), size + len(row.body)
+        if gathered and (legs > legs_max or size > REQUEST_BYTES_MAX):
+            yield TransactionRow.batch(gathered)
+            gathered, legs, size = [], len(row.transaction.legs), len(row.body)
+        gathered.append(row)
+    if gathered:
+        yield TransactionRow.batch(gathered)
+
+
+def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[], str]) -> TransactionRow:
+    """Return the row for one of many requests. An error names its number."""
+    if not isinstance(request, TransactionRequest):
+        raise TypeError(f"row {number} must be a TransactionRequest, not {type(request).__name__}")
+    tx_id = make_id() if request.tx_id is None else request.tx_id
+    try:
+        return transaction_row(request.legs, tx_id, request.memo, request.reference, request.value_date, request.labels)
+    except TypeError as error:
+        raise TypeError(f"row {number}: {error}") from None
+    except InvalidArgument as error:
+        metadata = {**error.metadata, "row": str(number)}
+        raise to_error(attrs.evolve(error.refusal, message=f"row {number}: {error}", metadata=metadata)) from None
+
+
+def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int]) -> Transaction:
+    reason, count = done.reason, len(sent.legs)
+    if reason is _OK and len(done.amounts) in (0, count):
+        rows = _rows(sent, done, exponents, _COMMITTED_OK)
+        if done.amounts:
+            rows = list(map(_as_moved, rows, done.amounts))
+        return _transaction(sent, done, _COMMITTED_OK, rows, None)
+    if reason is _OK or done.leg > count or (reason is not None and not done.leg):
+        raise ProtocolError(f"an outcome that does not fit a transaction of {count} legs")
+    if reason is None:
+        rows = _rows(sent, done, exponents, TransferStatus.UNKNOWN)
+        differing = rows[done.leg - 1] if done.leg or count == 1 else None
+        return _unrecorded(sent, done, exponents, id_conflict(sent.tx_id, done.differs, differing))
+    rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
+    cause = attrs.evolve(rows[done.leg - 1], status=reason.status, available=done.available, missing=done.missing)
+    rows[done.leg - 1] = cause
+    rows = [with_refusal(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
+    return _transaction(sent, done, reason.status, rows, cause.error)
+
+
+def _unrecorded(
+    sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int], error: BankError
+) -> Transaction:
+    rows = _rows(sent, done, exponents, TransferStatus.UNKNOWN)
+    return _transaction(sent, done, TransferStatus.UNKNOWN, [attrs.evolve(row, error=error) for row in rows], error)
+
+
+def _transaction(
+    sent: commands.Transaction,
+    done: TransactionDone,
+    status: TransferStatus,
+    rows: list[Transfer],
+    error: BankError | None,
+) -> Transaction:
+    outcome = (sent.tx_id, status, done.index, done.time_ns, tuple(rows), error, done.leg)
+    if len(rows) == 1:  # its only row records both, and the notes of the leg win
+        [row] = rows
+        return new_transaction(*outcome, row.memo, row.reference, row.value_date, row.labels, repeated=done.repeated)
+    return new_transaction(*outcome, repeated=done.repeated, **(fields_of(sent.values) if sent.values else NO_VALUES))
+
+
+def _rows(
+    sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int], status: TransferStatus
+) -> list[Transfer]:
+    """Return the row of each leg as the ledger records it (K23), all with this status."""
+    tx_id, count, index, time_ns = sent.tx_id, len(sent.legs), done.index, done.time_ns
+    rows = []
+    for number, leg in enumerate(sent.legs, 1):
+        row_id = f"{tx_id}#{number}" if count > 1 else tx_id
+        if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:
+            fields = _fields(leg, sent, exponents)
+            row = new_transfer(
+                row_id, leg.source, leg.target, leg.amount, status, index, time_ns, repeated=done.repeated, **fields
+            )
+        else:
+            row = new_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
+        if count > 1:
+            _set_leg(row, number)
+            _set_legs(row, count)
+        rows.append(row)
+    return rows
+
+
+# A row is frozen, but no caller has seen it yet. This takes less time than keyword arguments.
+_set_leg, _set_legs = vars(Transfer)["leg"].__set__, vars(Transfer)["legs"].__set__
+
+
+def _fields(leg: Leg, sent: commands.Transaction, exponents: dict[str, int]) -> dict[str, Any]:
+    fields = fields_of({**sent.values, **leg.values})
+    fields["kind"] = leg.kind
+    if fields.get("up_to"):
+        fields["asked"] = leg.amount
+    if fields.get("currency") in exponents:
+        fields["exponent"] = exponents[fields["currency"]]
+    return fields
+
+
+def _as_moved(row: Transfer, amount: int) -> Transfer:
+    return attrs.evolve(row, amount=amount, kind=row.kind if amount else LegKind.EMPTY) if row.up_to else row

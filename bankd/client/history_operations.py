@@ -1,0 +1,182 @@
+"""Define the methods that read the history, once for both clients (see operations.py)."""
+
+from collections.abc import Collection
+from datetime import date, datetime
+from math import inf
+from time import time_ns
+from typing import Final, Protocol, TypedDict, Unpack, cast
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds
+from bankd.client.drivers.base import Driver
+from bankd.client.operations import Client, countdown, mode_of, run
+from bankd.client.results import Balance, ChangesPage, Transfer, TransfersPage
+from bankd.client.watch import OnError, Watch
+from bankd.core.ledger.queries import ListTransfers
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
+
+PAGE_TRANSFERS_MAX: Final = 1000
+
+
+class Conditions(TypedDict, total=False):
+    """The keyword arguments that select and order the transfers of a history.
+
+    A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
+    """
+
+    since: "datetime | int | None"  # recorded at this time or later
+    until: "datetime | int | None"  # recorded before this time
+    until_index: int  # recorded up to this log index
+    statuses: Collection[TransferStatus]  # only transfers with one of these; if empty, all
+    text: str  # a part of the memo or of the reference, in upper or lower case
+    reference: str  # exactly this reference
+    value_date_min: date | str | None  # with a value date on this day or later
+    value_date_max: date | str | None  # with a value date on this day or earlier
+    kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, only transfers
+    newest_first: bool
+    read: ReadMode | None
+    at_least: int | None
+
+
+class HistoryOperations(Client, Protocol):
+    """The methods that read the history."""
+
+    async def list_transfers(
+        self,
+        account: str | None = None,
+        *,
+        limit: int = 100,
+        page_token: str = "",
+        timeout_s: float | None = None,
+        **conditions: Unpack[Conditions],
+    ) -> TransfersPage:
+        """Return a page of at most `limit` recorded transfers (1 to 1,000), of one account or of all.
+
+        For the next page, pass this page's `next_page_token` and the same conditions. Later pages show nothing that was
+        recorded after the first one was read. `iter_transfers` does this for you.
+
+        The conditions are keyword arguments. A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
+
+        - `since` selects transfers recorded at this time or later, and `until` those recorded before this time.
+        - `until_index` selects transfers recorded up to this log index.
+        - `statuses` selects transfers with one of these statuses.
+        - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
+        - `reference` selects transfers with exactly this reference.
+        - `value_date_min` and `value_date_max` select transfers with a value date from and up to these days.
+        - `kinds` selects rows of these kinds, in place of transfers. `list(LegKind)` selects all rows.
+        - `newest_first` reverses the order. By default the oldest transfer comes first.
+        - `read` and `at_least` work as in `get_balance`. Without them the first page is linearizable, whatever the
+          client's read mode is.
+
+        After a node has started, its first query about an account may take some seconds for each million transfers.
+        Give it a larger `timeout_s`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+        """
+        query, mode = _history_query(account, limit, conditions)
+        return await run(self, calls.list_transfers(query, page_token, mode), timeout_s)
+
+    async def get_balance_at(
+        self,
+        account: str,
+        *,
+        time: "datetime | int | None" = None,
+        index: int | None = None,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+    ) -> Balance:
+        """Return the balance that an account had right before `time`, or right after the log index `index`.
+
+        Give exactly one of the two. If the time is in the future by this machine's clock, the result is the present
+        balance, and is marked `provisional`.
+
+        The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
+
+        Raises:
+          AccountNotFound: the account did not exist then.
+          BankError: the log has not reached `index` (reason "NOT_APPLIED").
+        """
+        if (time is None) is (index is None):
+            raise TypeError("give either time or index")
+        if index is not None and index < 1:
+            raise ValueError(f"index must be 1 or more, not {index}")
+        until_ns = None if time is None else moment("time", time)
+        is_future = until_ns is not None and until_ns > time_ns()
+        conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
+        if read is not None:
+            conditions["read"] = read
+        left_s = countdown(self, timeout_s)
+        page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
+        found = calls.past_balance(account, page, index, read_mode(read, None, LINEARIZABLE))
+        # Only a transfer that took effect certainly has the currency of the account.
+        known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
+        if known is None:
+            known = await run(self, calls.get_balance(account, AtLeast(LogIndex(page.index))), left_s())
+        return attrs.evolve(found, provisional=is_future, currency=known.currency, exponent=known.exponent)
+
+    async def list_changes(
+        self,
+        account: str | None = None,
+        *,
+        after: str | int | None = None,
+        limit: int = 100,
+        wait_s: float = 0.0,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        kinds: Collection[LegKind | str] = (),
+    ) -> ChangesPage:
+        """Return a page of at most `limit` changes (1 to 1,000) in log order, of one account or of all.
+
+        A change is an opened account or a decided transfer. The page begins after `after`, which is the `position` of a
+        change or of a page, or a log index. 0 is before the first change. Without `after`, the page is empty and has
+        the latest position. With `kinds`, it has rows of these kinds in place of transfers.
+
+        If there is no change yet, the node waits for one for `wait_s` seconds, but at most 30. This wait is added to
+        `timeout_s`. `watch_pages` asks for page after page for you.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+        """
+        call = calls.list_changes(account, after, limit, wait_s, mode_of(self, read, None), kinds)
+        return await run(self, call, self._options.limit_s(timeout_s) + wait_s)
+
+
+def begin_watch(
+    client: Client,
+    driver: Driver,
+    account: str | None,
+    after: str | int | None,
+    read: ReadMode | None,
+    timeout_s: float | None,
+    duration_s: float | None,
+    on_error: OnError | None,
+    kinds: Collection[str],
+) -> Watch:
+    """Make the `Watch` for a call of either client's `watch` or `watch_pages`."""
+    ends_at = driver.now() + (inf if duration_s is None else seconds("duration_s", duration_s))
+    mode, limit_s = mode_of(client, read, None), client._options.limit_s(timeout_s)
+    return Watch(driver, after, account, mode, limit_s, ends_at, on_error, row_kinds(kinds))
+
+
+def _history_query(account: str | None, limit: int, conditions: Conditions) -> tuple[ListTransfers, ReadMode]:
+    if unknown := conditions.keys() - Conditions.__annotations__.keys():
+        raise TypeError(f"list_transfers has no argument {min(unknown)!r}")
+    until = conditions.get("until")
+    query = ListTransfers(
+        account=cast("AccountId | None", account),
+        since_ns=moment("since", conditions.get("since")),
+        until_ns=0 if until is None else max(moment("until", until), 1),  # 0 would mean that there is no end
+        until_index=conditions.get("until_index", 0),
+        statuses=tuple(conditions.get("statuses", ())),
+        text=conditions.get("text", ""),
+        newest_first=conditions.get("newest_first", False),
+        limit=limit,
+        kinds=row_kinds(conditions.get("kinds", ())),
+        reference=conditions.get("reference", ""),
+        value_date_min=day("value_date_min", conditions.get("value_date_min")),
+        value_date_max=day("value_date_max", conditions.get("value_date_max")),
+    )
+    return query, read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)

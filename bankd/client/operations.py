@@ -1,0 +1,47 @@
+"""Say how the methods of a client are defined, once for both clients.
+
+The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs
+each in a single step, because its driver blocks on sockets and never waits for an event loop.
+
+So `self` is either client, and a method may use only its `_driver` and `_options`. The classes in the modules
+`*_operations` are protocols that the clients satisfy.
+"""
+
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from bankd.client.core.arguments import read_mode
+from bankd.client.core.pending import Call
+from bankd.client.drivers.base import Driver, T
+from bankd.client.options import ClientOptions
+from bankd.types import ReadMode
+
+CALL_S_MIN: Final = 0.001  # the timeout of a further call when the time is up, so that it fails with the right error
+
+
+class Client(Protocol):
+    """The attributes of a client that its methods may use."""
+
+    @property
+    def _driver(self) -> Driver: ...
+
+    @property
+    def _options(self) -> ClientOptions: ...
+
+
+def id_or_new(client: Client, given: str | None) -> str:
+    return client._driver.make_id() if given is None else given
+
+
+def mode_of(client: Client, read: ReadMode | None, at_least: int | None) -> ReadMode:
+    return read_mode(read, at_least, client._options.read)
+
+
+def countdown(client: Client, timeout_s: float | None) -> Callable[[], float]:
+    """Return a function that says how many seconds are left, for a method that makes several calls."""
+    ends_s = client._driver.now() + client._options.limit_s(timeout_s)
+    return lambda: max(ends_s - client._driver.now(), CALL_S_MIN)
+
+
+async def run(client: Client, call: Call[T], timeout_s: float | None) -> T:
+    return await client._driver.run(call, client._options.limit_s(timeout_s))

@@ -1,0 +1,186 @@
+"""Define the methods for transactions and currencies, once for both clients (see operations.py)."""
+
+from collections.abc import Iterable, Mapping
+from datetime import date
+from typing import Protocol
+
+from bankd.client import legs as make_leg
+from bankd.client.core import calls, transactions
+from bankd.client.core.arguments import read_mode, text
+from bankd.client.core.refusals import nothing_to_reverse
+from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.options import BATCH_SIZE
+from bankd.client.results import Transfer
+from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.core.ledger.commands import Leg
+from bankd.errors import AccountNotFound, Code, InvalidArgument, Refusal
+from bankd.types import LINEARIZABLE, Currency, LegKind, ReadMode
+
+
+class TransactionOperations(Client, Protocol):
+    """The methods for transactions and currencies. Writes need cluster version 7."""
+
+    async def submit(
+        self: Client,
+        legs: Iterable[Leg],
+        *,
+        tx_id: str | None = None,
+        memo: str = "",
+        reference: str = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Make a transaction of 1 to 1,000 legs from `bankd.client.legs`, and return it as it was recorded.
+
+        The legs run in order, and all take effect or none. A transaction takes effect at most once, however often its
+        `tx_id` is sent. Without a `tx_id` the client makes one, and keeps it over its own retries.
+
+        Each leg gets the `labels`, and the `memo`, `reference` and `value_date` unless it has its own.
+
+        Raises:
+          TransferRefused: a leg was refused, so none took effect. The error's `leg` is its number, counted from 1. Its
+            class and its `reason` say why, as for `transfer`. The id is used up.
+          IdConflict: the id is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the transaction may have taken effect. Send it again with the same id,
+            which is in the error's `tx_id`, or ask `get_transaction`.
+        """
+        row = transactions.transaction_row(legs, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        transaction = await self._driver.run_row(row, self._options.limit_s(timeout_s))
+        if transaction.error is not None:
+            raise transaction.error
+        return transaction
+
+    async def try_submit(
+        self: Client,
+        legs: Iterable[Leg],
+        *,
+        tx_id: str | None = None,
+        memo: str = "",
+        reference: str = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Make a transaction as `submit` does, but return a failure in `Transaction.error` instead of raising it.
+
+        Raises:
+          InvalidArgument: the transaction is invalid whatever the ledger holds, and its id stays unused.
+        """
+        row = transactions.transaction_row(legs, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        return await self._driver.run_row(row, self._options.limit_s(timeout_s))
+
+    async def submit_many(
+        self, requests: Iterable[TransactionRequest], *, batch_size: int = BATCH_SIZE, timeout_s: float | None = None
+    ) -> list[Transaction]:
+        """Make many transactions, and return one result for each, in order. A failure is in its `Transaction.error`.
+
+        They travel in requests of at most `batch_size` legs (1 to 4,096), several requests at a time. A transaction
+        with more legs has a request of its own. Each request has `timeout_s` seconds. The transactions of one request
+        take effect in order, but a retried request may come after a later one.
+
+        Raises:
+          InvalidArgument: a transaction is invalid. `metadata["row"]` is its number, counted from 0. If `requests` is a
+            sequence, nothing was sent. An iterator is checked as it goes, so earlier transactions may have been sent.
+        """
+        batches = transactions.batches(requests, batch_size, self._driver.make_id)
+        return await self._driver.run_batches(batches, self._options.limit_s(timeout_s))
+
+    async def get_transaction(
+        self: Client,
+        tx_id: str,
+        *,
+        read: ReadMode | None = None,
+        at_least: int | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction | None:
+        """Return the transaction that is recorded under `tx_id`, or None if none is committed so far.
+
+        A refused one is returned, too. The id of a leg finds its whole transaction, and a transfer is a transaction
+        with one leg. As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
+        """
+        try:
+            return await run(self, calls.get_transaction(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
+        except AccountNotFound:
+            return None
+
+    async def reverse_transaction(
+        self: Client,
+        original: str,
+        *,
+        tx_id: str | None = None,
+        memo: str = "",
+        reference: str = "",
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Pay back what is left of each transfer of the transaction `original`, last first, and return the reversal.
+
+        The reversal is one transaction, with the id `tx_id`. Legs of other kinds, such as `open`, are not undone.
+
+        Raises:
+          InvalidReversal: nothing is left, the original was refused, or one of its legs cannot be reversed (K20).
+          TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
+          AccountNotFound: no transaction has the id `original`.
+          InvalidArgument: `original` is the id of one leg of several. `reverse` pays back a single leg.
+          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+        """
+        left_s, original = countdown(self, timeout_s), text("original", original)
+        first = await run(self, calls.get_transaction(original, LINEARIZABLE), left_s())
+        if first.tx_id != original:
+            message = f"{original} is one leg of the transaction {first.tx_id} (name that, or pass the leg to reverse)"
+            raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
+        sent = None if tx_id is None else await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
+        legs = _reversing_legs(first, sent)
+        return await TransactionOperations.submit(
+            self, legs, tx_id=tx_id, memo=memo, reference=reference, timeout_s=left_s()
+        )
+
+    async def add_currency(
+        self,
+        code: str,
+        *,
+        exponent: int,
+        default: bool = False,
+        tx_id: str | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Add a currency with `exponent` decimals, in a transaction of one `legs.currency`. Only an admin may.
+
+        Adding a currency exactly as the bank has it succeeds, and changes nothing. With `default`, the code becomes
+        that of the default currency, whose exponent is 2. Other errors are those of `submit`.
+
+        Raises:
+          CurrencyExists: the bank has the code with other settings, or the default currency has another code.
+        """
+        leg = make_leg.currency(code, exponent=exponent, default=default)
+        return await TransactionOperations.submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
+
+    async def list_currencies(
+        self, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+    ) -> tuple[Currency, ...]:
+        """Return all currencies: the default one, whose code may be empty, and then the others as they were added.
+
+        `read` and `at_least` work as in `get_balance`.
+        """
+        return await run(self, calls.list_currencies(mode_of(self, read, at_least)), timeout_s)
+
+
+def _reversing_legs(original: Transaction, sent: Transaction | None) -> list[Leg]:
+    """Return the legs that reverse a transaction. `sent` is what is recorded under the id of the reversal.
+
+    A retry must send the legs of the first try, although less may be left by now.
+    """
+    paid = {leg.tx_id: leg for leg in reversed(original.legs) if leg.ok and leg.kind is LegKind.TRANSFER}
+    rests = [(leg, leg.amount - leg.reversed) for leg in paid.values() if leg.reversed < leg.amount]
+    # If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
+    if sent is not None and all(leg.reverses in paid for leg in sent.legs) and not (sent.ok and rests):
+        rests = [(paid[leg.reverses], leg.amount) for leg in sent.legs]
+    if not rests:
+        why = "was reversed already" if paid else "moved no money"
+        raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}")
+    return [_reversing_leg(leg, amount) for leg, amount in rests]
+
+
+def _reversing_leg(paid: Transfer, amount: int) -> Leg:
+    return make_leg.transfer(paid.target, paid.source, amount, currency=paid.currency, reverses=paid.tx_id)
