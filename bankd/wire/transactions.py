@@ -6,9 +6,12 @@ here: the ledger refuses what is invalid.
 """
 
 from collections.abc import Iterable, Mapping
+from sys import intern
 from typing import Any, Final, cast
 
-from bankd.core.columns import STORED, Kind, Values
+from google.protobuf.descriptor import FieldDescriptor
+
+from bankd.core.columns import NO_VALUES, STORED, Kind, Values
 from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction, TransactionDone, TransactionsDone
 from bankd.errors import ProtocolError
@@ -23,6 +26,18 @@ _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
 _LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
 _OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
 _TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
+_NO_KIND: Final = LegKind.EMPTY  # no leg may have this kind, so one that names none is invalid
+
+
+class _Names(dict[FieldDescriptor, str]):
+    """The names of fields. `field.name` makes a new string each time, which takes much longer."""
+
+    def __missing__(self, field: FieldDescriptor) -> str:
+        self[field] = name = intern(field.name)
+        return name
+
+
+_NAMES: Final = _Names()
 
 
 def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
@@ -34,20 +49,21 @@ def count_legs(request: pb.SubmitTransactionsRequest) -> int:
 
 
 def decode_transaction(message: pb.Transaction) -> Transaction:
-    values = {field.name: value for field, value in message.ListFields()}
+    values = {_NAMES[field]: value for field, value in message.ListFields()}
     tx_id, legs = values.pop("tx_id", ""), values.pop("legs", ())
-    return Transaction(TxId(tx_id), [_decode_leg(leg) for leg in legs], _packed(values))
+    return Transaction(TxId(tx_id), list(map(_decode_leg, legs)), _packed(values) if values else NO_VALUES)
 
 
 def _decode_leg(message: pb.Leg) -> Leg:
-    kind, values = LegKind.EMPTY, dict[str, Any]()  # no leg may have this kind, so one that names none is invalid
+    kind = _NO_KIND
+    values: dict[str, Any] = {}
     for field, value in message.ListFields():
-        if (name := field.name) in _OF_EVERY_KIND:
+        if (name := _NAMES[field]) in _OF_EVERY_KIND:
             values[name] = value
         else:
             kind = _KINDS[name]
             for inner, inner_value in value.ListFields():
-                values[inner.name] = inner_value
+                values[_NAMES[inner]] = inner_value
     if kind is _TRANSFER:
         return Leg(kind, values.pop("source", ""), values.pop("target", ""), values.pop("amount", 0), values)
     return Leg(kind, values.pop("account", ""), values=_packed(values))

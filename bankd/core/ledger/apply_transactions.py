@@ -40,7 +40,7 @@ from bankd.types import ROW_ID_CONFLICT, AccountId, LegKind, Reason, TxId
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
 _TRANSFER: Final = LegKind.TRANSFER
-_HEADER: Final = LegKind.TRANSACTION
+_HEADER: Final = Leg(LegKind.TRANSACTION)
 _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
 
 
@@ -63,10 +63,9 @@ def _rows_of(transaction: Transaction) -> list[_Row]:
     if count == 1:
         rows = [_Row(legs[0], {**common, **legs[0].values}, legs[0].amount)]
     else:
-        rows = [_Row(Leg(_HEADER), {**common, "legs": count}, 0)]
-        rows += [
-            _Row(leg, {**common, **leg.values, "leg": at, "legs": count}, leg.amount) for at, leg in enumerate(legs, 1)
-        ]
+        rows = [_Row(_HEADER, {**common, "legs": count}, 0)]
+        for number, leg in enumerate(legs, 1):
+            rows.append(_Row(leg, {**common, **leg.values, "leg": number, "legs": count}, leg.amount))
     for row in rows:
         if row.leg.kind is not _TRANSFER:
             row.values["kind"] = row.leg.kind
@@ -110,39 +109,46 @@ class _Applier:
         """Decide a new transaction. Return whether it took effect with the amounts that it named."""
         rows, first, is_plain = _rows_of(transaction), len(self._rows), True
         for row in rows:
-            self._run(row, command.unforced)
-            if row.reason is not _OK:
+            if row.leg is not _HEADER and not self._run(row, command.unforced):
                 self._refuse(rows, row, ids)
                 self._rows[first:], is_plain = rows, False
                 break
             self._rows.append(row)
         self._rules.keep()
-        stored = self._accounts.currencies.stored
         for row in rows:
-            values = row.values
             if command.caller:
-                values["caller"] = command.caller
-            if "up_to" in values:
-                values["asked"], is_plain = row.leg.amount, False
-                if row.amount == 0:
-                    values["kind"] = LegKind.EMPTY
-            # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
-            if "currency" in values and not stored(values["currency"]) and row.leg.kind is not LegKind.CURRENCY:
-                del values["currency"]
+                row.values["caller"] = command.caller
+            if row.leg.values:
+                self._settle_values(row)
+                is_plain = is_plain and "up_to" not in row.values
         return is_plain
 
-    def _run(self, row: _Row, unforced: Container[AccountId]) -> None:
-        leg, number_of = row.leg, self._accounts.numbers.get
-        if leg.kind is _TRANSFER:
-            row.source, row.target = number_of(leg.source, NO_ACCOUNT), number_of(leg.target, NO_ACCOUNT)
-            row.reason, figure = self._rules.transfer(row.source, row.target, leg.amount, leg.values, unforced)
-            if row.reason is _OK:
-                row.amount = figure
-            else:
-                row.available = figure
-        elif leg.kind is not _HEADER:
+    def _run(self, row: _Row, unforced: Container[AccountId]) -> bool:
+        """Let the rules decide one leg. Return whether it took effect."""
+        leg, numbers = row.leg, self._accounts.numbers
+        if leg.kind is not _TRANSFER:
             row.reason, row.available = self._rules.decide_other(leg)
-            row.source = number_of(leg.source, NO_ACCOUNT)
+            row.source = numbers.get(leg.source, NO_ACCOUNT)
+            return row.reason is _OK
+        row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
+        reason, figure = self._rules.transfer(row.source, row.target, leg.amount, leg.values, unforced)
+        if reason is _OK:
+            row.amount = figure
+            return True
+        row.reason, row.available = reason, figure
+        return False
+
+    def _settle_values(self, row: _Row) -> None:
+        """Change the values that depend on how the whole transaction ended."""
+        values = row.values
+        if "up_to" in values:
+            values["asked"] = row.leg.amount
+            if row.amount == 0:
+                values["kind"] = LegKind.EMPTY
+        # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
+        is_default = "currency" in values and not self._accounts.currencies.stored(values["currency"])
+        if is_default and row.leg.kind is not LegKind.CURRENCY:
+            del values["currency"]
 
     def _refuse(self, rows: Sequence[_Row], cause: _Row, ids: Sequence[TxId]) -> None:
         """Undo a transaction, and make its rows say so."""

@@ -4,14 +4,14 @@ A request with one invalid transaction is refused as a whole, and all its ids st
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
 """
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
 import attrs
 
 from bankd.core.columns import STORED, Values
 from bankd.core.labels import unpack_labels
-from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction
+from bankd.core.ledger.commands import Leg, SubmitTransactions, SubmitTransfers, Transaction
 from bankd.core.ledger.validation import (
     BATCH_EMPTY,
     BATCH_TOO_LARGE,
@@ -19,6 +19,8 @@ from bankd.core.ledger.validation import (
     are_customers,
     cut_id,
     refuse,
+    rows_well_formed,
+    texts_well_formed,
     validate_account_id,
     validate_amount,
     validate_pair,
@@ -61,6 +63,8 @@ def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) ->
         return refuse(BATCH_EMPTY, "a request must have at least one transaction")
     if (refusal := validate_leg_count(command.leg_count)) is not None:
         return refusal
+    if _are_plain_and_valid(command.transactions):
+        return None
     for row, transaction in enumerate(command.transactions, first_row):
         if (refusal := validate_transaction(transaction)) is not None:
             place = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
@@ -80,8 +84,25 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
     """Whether the ledger may apply this command. It must ask, because a log may hold anything (K14)."""
     return (
         bool(command.transactions)
-        and not any(map(validate_transaction, command.transactions))
+        and (_are_plain_and_valid(command.transactions) or not any(map(validate_transaction, command.transactions)))
         and (not command.caller or validate_value(STORED["caller"], command.caller) is None)
+    )
+
+
+def _are_plain_and_valid(transactions: Sequence[Transaction]) -> bool:
+    """Whether these transactions are valid, and have only transfers without optional values.
+
+    That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
+    """
+    legs = [leg for transaction in transactions for leg in transaction.legs]
+    if not all(1 <= len(one.legs) <= LEGS_MAX and not one.values for one in transactions):
+        return False
+    if not all(leg.kind is _TRANSFER and not leg.values for leg in legs):
+        return False
+    tx_ids = [transaction.tx_id for transaction in transactions]
+    sources, targets, amounts = [leg.source for leg in legs], [leg.target for leg in legs], [leg.amount for leg in legs]
+    return texts_well_formed(tx_ids, HEADER_ID_BYTES_MAX) and rows_well_formed(
+        SubmitTransfers(tx_ids, sources, targets, amounts)
     )
 
 

@@ -153,7 +153,7 @@ def validate_time(field: str, time_ns: int) -> Refusal | None:
 
 
 def rows_well_formed(command: SubmitTransfers) -> bool:
-    """Whether all rows are valid. The columns must have equal lengths."""
+    """Whether all rows are valid. The columns must have equal lengths, except the ids, which may be fewer."""
     amounts, optional = command.amounts, command.optional
     if not amounts:
         return True

@@ -11,7 +11,7 @@ Invariant: the first id since the bank began has row 0, the next new one row 1, 
 of a row. The ids before `first` are forgotten: history files have them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import compress
 from operator import eq
 from typing import Final
@@ -48,7 +48,7 @@ class TransferIndex:
     def find(self, tx_id: TxId) -> int | None:
         return self._shards[hash(tx_id) & _SHARD_MASK].get(tx_id)
 
-    def has_any(self, tx_ids: Sequence[TxId]) -> bool:
+    def has_any(self, tx_ids: Iterable[TxId]) -> bool:
         shards = self._shards
         return True in [id_ in shards[hash(id_) & _SHARD_MASK] for id_ in tx_ids]
 

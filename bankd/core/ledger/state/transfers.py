@@ -24,7 +24,7 @@ Limits: a column can name 2**32 accounts.
 from array import array
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import compress
+from itertools import chain, compress
 from typing import Any, Final
 
 import attrs
@@ -201,11 +201,13 @@ class Transfers:
 
     def add_whole(self, groups: Sequence[Sequence[TxId]]) -> list[bool]:
         """Add, in order, each group of ids of which none is recorded yet. Return which groups these are."""
-        filed, added, is_new = self.read_back.by_id.keys(), dict[TxId, None](), []
-        for ids in groups:
-            is_new.append(added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not self.index.has_any(ids))
-            if is_new[-1]:
-                added.update(dict.fromkeys(ids))
+        filed, added = self.read_back.by_id.keys(), dict.fromkeys(chain.from_iterable(groups))
+        is_new = [True] * len(groups)
+        if len(added) < sum(map(len, groups)) or not filed.isdisjoint(added) or self.index.has_any(added):
+            added.clear()
+            for place, ids in enumerate(groups):
+                is_new[place] = added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not self.index.has_any(ids)
+                added.update(dict.fromkeys(ids if is_new[place] else ()))
         all_new = self.index.add(list(added)) is None
         assert all_new, "an id was added twice"
         return is_new
