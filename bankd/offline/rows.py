@@ -153,7 +153,14 @@ def _held_commands(body: bytes) -> tuple[str, Json]:
     parts += of_transactions
     parts += [f"{counts['unreadable']} unreadable"] if counts["unreadable"] else []
     holds: Json = {"time": rfc3339(batch.time_ns), "cluster_version": batch.version, "commands": len(batch.commands)}
-    return ", ".join(parts) or "no commands", holds | counts | more
+    callers = sorted({name for command in batch.commands for name in _callers(command)})
+    return ", ".join(parts) or "no commands", holds | counts | more | ({"callers": callers} if callers else {})
+
+
+def _callers(command: Command) -> Sequence[str]:
+    if isinstance(command, SubmitTransfers):
+        return command.optional.get("caller", ())
+    return [command.caller] if isinstance(command, SubmitTransactions) and command.caller else ()
 
 
 def _held_transactions(commands: Sequence[Command]) -> tuple[list[str], Json]:

@@ -7,12 +7,11 @@ interpreter's lock.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import groupby, islice
+from itertools import groupby, islice, repeat
 from typing import Final, Protocol
 
 import attrs
 
-from bankd.core.columns import SEARCHED
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
@@ -30,6 +29,7 @@ from bankd.core.ledger.filed import (
     of_kind,
 )
 from bankd.core.ledger.queries import ListTransfers
+from bankd.core.ledger.reads.conditions import row_matches, tests_values
 from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, VALUES_READ_MAX
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.blocks import ROWS_MAX
@@ -193,11 +193,10 @@ class _Page:
     query: ListTransfers
     rows: Iterator[tuple[int, int]]  # that may match, in order, each with the account's balance
     limit: int
-    reads_max: int
     transfers: list[FiledTransfer] = attrs.field(factory=list)
     found: list[int] = attrs.field(factory=list)  # their rows
     balances: list[int] = attrs.field(factory=list)
-    reads: int = 0
+    reads: int = 0  # A row whose values were compared counts as many, because it takes as long.
     last: int | None = None  # the row that was read last; None: there is no other
 
     def read_some(self, files: HistoryFiles) -> bool:
@@ -205,7 +204,7 @@ class _Page:
         blocks_max = files.blocks_read + BLOCKS_STEP
         while files.blocks_read < blocks_max:
             if (
-                len(self.transfers) == self.limit or self.reads == self.reads_max or files.blocks_read >= BLOCKS_MAX
+                len(self.transfers) == self.limit or self.reads >= ROWS_READ_MAX or files.blocks_read >= BLOCKS_MAX
             ) and self.reads:
                 if next(self.rows, None) is None:
                     self.last = None
@@ -214,21 +213,38 @@ class _Page:
             if row is None:
                 self.last = None
                 return True
-            self.last, self.reads = row, self.reads + 1
-            block = files.block_of(row)
-            if _matches(self.query, block, row):
-                self.transfers.append(block.transfer(row))
-                self.found.append(row)
-                self.balances.append(balance)
+            self.last = row
+            self._read_row(files, row, balance)
         return False
 
+    def _read_row(self, files: HistoryFiles, row: int, balance: int) -> None:
+        query = self.query
+        block = files.block_of(row) if _block_may_match(files, query, row) else None
+        self.reads += ROWS_READ_MAX // VALUES_READ_MAX if block is None or tests_values(query, block.optional) else 1
+        if block is not None and row_matches(query, block.statuses[row - block.first_row], partial(block.value, row)):
+            self.transfers.append(block.transfer(row))
+            self.found.append(row)
+            self.balances.append(balance)
 
-def _matches(query: ListTransfers, block: HistoryBlock, row: int) -> bool:
-    place = row - block.first_row
-    if query.statuses and block.statuses[place] not in query.statuses:
-        return False
-    text, columns = query.text.casefold(), block.optional
-    return not text or any(text in (columns[name].get(place) or "").casefold() for name in SEARCHED if name in columns)
+
+def _block_may_match(files: HistoryFiles, query: ListTransfers, row: int) -> bool:
+    """Whether the block with this row must be read. The directory of its file has its range of value dates."""
+    if not query.value_date_min and not query.value_date_max:
+        return True
+    return files.reader_of(row).may_have_value_date(row, query.value_date_min, query.value_date_max)
+
+
+def _rows_of_all(files: HistoryFiles, query: ListTransfers, begin: int, end: int) -> Iterator[tuple[int, int]]:
+    """Yield the rows in the order of a page, each with the balance 0.
+
+    Of a block that cannot match, only the last row is yielded, so that the page can end there.
+    """
+    rows = range(end - 1, begin - 1, -1) if query.newest_first else range(begin, end)
+    while rows:
+        block = files.reader_of(rows[0]).block_rows(rows[0])
+        count = rows[0] - block.start + 1 if query.newest_first else block.stop - rows[0]
+        of_block, rows = rows[:count], rows[count:]
+        yield from zip(of_block if _block_may_match(files, query, block.start) else of_block[-1:], repeat(0))
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
@@ -240,11 +256,10 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         balance = wanted.opening if balance is None else balance
     limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
     if number is None:
-        rows = range(begin, end)
-        found: Iterator[tuple[int, int]] = ((row, 0) for row in (reversed(rows) if newest_first else rows))
+        found = _rows_of_all(files, query, begin, end)
     else:
         found = files.balances_of(number, begin, end, newest_first=newest_first)
-    page = _Page(query, found, limit, VALUES_READ_MAX if query.text else ROWS_READ_MAX)
+    page = _Page(query, found, limit)
     while not (yield from blocking(partial(page.read_some, files))):
         pass
     read = PageRead(
@@ -252,7 +267,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         balances=() if number is None else tuple(page.balances),
         balance=balance,
         next_row=None if page.last is None else page.last if newest_first else page.last + 1,
-        rows_read=page.reads * (ROWS_READ_MAX // VALUES_READ_MAX if query.text else 1),
+        rows_read=page.reads,
     )
     if wanted.after is None:
         return read

@@ -39,7 +39,8 @@ from bankd.types import DEFAULT_CURRENCY, AccountId, AccountState, Currency, TxI
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, to_message, to_value
 
 VERSION: Final = 1
-# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.2 MB.
+# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.2 MB. No kind of row
+# has all columns, so those that a ledger records have 1.0 MB at most.
 BLOCK_BYTES_MAX: Final = 1280 << 10
 
 _BLOCK: Final = bytes_tag(pb.Blocks.BLOCKS_FIELD_NUMBER)

@@ -195,7 +195,7 @@ class HistoryBlock:
             optional={name: column.by_row() for name, column in self.optional.items()},
         )
 
-    def value(self, name: str, row: int) -> Any:
+    def value(self, row: int, name: str) -> Any:
         """Return what a row has in an optional column, or None if it has no value there."""
         column = self.optional.get(name)
         return None if column is None else column.get(row - self.first_row)

@@ -91,6 +91,11 @@ class HistoryReader:
         """Return the block of transfers that has this row."""
         return self._blocks(row, 1, decode_block)[0]
 
+    def block_rows(self, row: int) -> range:
+        """Return the rows of the block that has this one. This reads nothing."""
+        first = row - (row - self.first_row) % ROWS_MAX
+        return range(first, min(first + ROWS_MAX, self.end_row))
+
     def may_have_value_date(self, row: int, date_min: str, date_max: str) -> bool:
         """Whether the block with this row may have a value date within these bounds. This reads nothing."""
         return self._directory.value_dates.may_have((row - self.first_row) // ROWS_MAX, date_min, date_max)

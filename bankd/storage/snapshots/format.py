@@ -53,7 +53,8 @@ from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, S
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
 CHUNK_BYTES: Final = 1 << 20  # of content, where a node cuts; this bounds the time and the memory that one step takes
-CHUNK_BYTES_MAX: Final = 2 << 20  # since format 8, one block of rows can have more than CHUNK_BYTES, and is not cut
+# A block of rows is never cut. Since format 8 the largest one has nearly CHUNK_BYTES, and this leaves a safe margin.
+CHUNK_BYTES_MAX: Final = 2 << 20
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
 CONTENT_ID_BYTES: Final = 16
 DIGEST_BYTES: Final = 16
