@@ -18,7 +18,7 @@ from array import array
 from collections import defaultdict
 from collections.abc import Container, Sequence
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -30,10 +30,11 @@ from bankd.core.ledger.commands import (
     TransactionsDone,
     TransferRecord,
 )
-from bankd.core.ledger.recording import Recorder
+from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.rules import Rules
 from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
 from bankd.types import ROW_ID_CONFLICT, AccountId, LegKind, Reason, TxId
 
@@ -55,6 +56,13 @@ class _Row:
     target: int = NO_ACCOUNT
     reason: Reason = _OK
     available: int = 0
+
+
+class _Moment(NamedTuple):
+    """What held right after a transaction. Its answer is made later, and must not depend on those that follow it."""
+
+    rows: int
+    default_code: str
 
 
 def _rows_of(transaction: Transaction) -> list[_Row]:
@@ -93,12 +101,15 @@ class _Applier:
         sent = [(transaction, command) for command in commands for transaction in command.transactions]
         ids = [transaction.row_ids for transaction, _ in sent]
         is_new = self._transfers.add_whole(ids)
-        is_plain = [new and self._decide(*one, own) for one, own, new in zip(sent, ids, is_new, strict=True)]
+        moments = [
+            None if new and self._decide(*one, own) else self._moment()
+            for one, own, new in zip(sent, ids, is_new, strict=True)
+        ]
         self._record([id_ for own, new in zip(ids, is_new, strict=True) if new for id_ in own])
         plain = TransactionDone(_OK, self._recorder.index, self._recorder.time_ns)
         outcomes = [
-            plain if is_plain[at] else self._recorded_answer(transaction, ids[at], is_new[at])
-            for at, (transaction, _) in enumerate(sent)
+            plain if moment is None else self._recorded_answer(sent[at][0], ids[at], is_new[at], moment)
+            for at, moment in enumerate(moments)
         ]
         self._recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
         return self._split(commands, outcomes)
@@ -197,19 +208,24 @@ class _Applier:
 
     # Answering
 
-    def _recorded_answer(self, transaction: Transaction, ids: Sequence[TxId], is_new: bool) -> TransactionDone:
+    def _moment(self) -> _Moment:
+        return _Moment(len(self._transfers) + len(self._rows), self._accounts.currencies.by_number[DEFAULT_NUMBER].code)
+
+    def _recorded_answer(
+        self, transaction: Transaction, ids: Sequence[TxId], is_new: bool, moment: _Moment
+    ) -> TransactionDone:
         """Answer from the recorded rows, so that the first answer and that to a retry cannot differ (M3)."""
         transfers, records = self._transfers, list[TransferRecord]()
         for place, (tx_id, sent) in enumerate(zip(ids, _rows_of(transaction), strict=True)):
             row = transfers.find_row(tx_id)
-            if row is None:
+            if row is None or row >= moment.rows:
                 continue
             record = transfers.record_at(row)
             if len(records) < place:  # its own id is free
                 differs: tuple[str, ...] = ("client_tx_id",)
             else:
-                differs = self._recorder.differing_fields(
-                    record, sent.leg.source, sent.leg.target, sent.amount, sent.values
+                differs = differing_fields(
+                    record, sent.leg.source, sent.leg.target, sent.amount, sent.values, moment.default_code
                 )
             if differs:
                 return TransactionDone(None, record.index, record.time_ns, leg=place, differs=differs)

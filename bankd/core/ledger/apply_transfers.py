@@ -29,10 +29,11 @@ import attrs
 from bankd.core.columns import NO_VALUES, by_row
 from bankd.core.ledger.bundles import split_outcome
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransferFields, TransfersDone, concatenate
-from bankd.core.ledger.recording import Recorder
+from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.rules import Rules
 from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.settings import Bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, missing_accounts
 from bankd.core.ledger.validation import malformed_rows, rows_well_formed
@@ -207,7 +208,7 @@ def _recorded_answer(recorder: Recorder, row: TransferFields) -> tuple[int, RowD
     recorded = recorder.transfers.find_row(row[0])
     assert recorded is not None, f"{row} was taken for a retry, but its id is not recorded"
     first = recorder.transfers.record_at(recorded)
-    if differs := recorder.differing_fields(first, *row[1:]):
+    if differs := differing_fields(first, *row[1:], recorder.accounts.currencies.by_number[DEFAULT_NUMBER].code):
         return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
     reason = first.reason.beyond_status
     return first.reason, RowDetail(

@@ -50,25 +50,30 @@ class Recorder:
             joined = "\0".join([f"{row} {value}" for row, value in rows.optional[name].items()]).encode()
             self.trace += (label, joined) if label else (joined,)
 
-    def differing_fields(
-        self, first: TransferRecord, source: AccountId, target: AccountId, amount: int, values: Values
-    ) -> tuple[str, ...]:
-        """Return the names of the compared columns in which a retry differs from the recorded row (K3, K25)."""
-        recorded = (first.tx_id, first.source, first.target, first.optional.get("asked", first.amount))
-        sent = (first.tx_id, source, target, amount)
-        if recorded == sent and first.optional == values:
-            return ()
-        old, new = self._comparable(first.optional), self._comparable(values)
-        differing = [column.name for column, was, now in zip(REQUIRED, recorded, sent, strict=True) if was != now]
-        if old != new:
-            differing += [name for name in STORED if old.get(name) != new.get(name)]
-        return tuple(differing)
 
-    def _comparable(self, values: Values) -> Values:
-        """Return the values of a row as they were sent, but for the currency, which counts by what it means now."""
-        comparable = {name: value for name, value in values.items() if STORED[name].compared}
-        if comparable.get("kind") == LegKind.EMPTY:
-            del comparable["kind"]
-        if "currency" in comparable and not self.accounts.currencies.stored(comparable["currency"]):
-            del comparable["currency"]
-        return comparable
+def differing_fields(
+    first: TransferRecord, source: AccountId, target: AccountId, amount: int, values: Values, default_code: str
+) -> tuple[str, ...]:
+    """Return the names of the compared columns in which a retry differs from the recorded row (K3, K25).
+
+    `default_code` is the code that the default currency has at the place of the retry.
+    """
+    recorded = (first.tx_id, first.source, first.target, first.optional.get("asked", first.amount))
+    sent = (first.tx_id, source, target, amount)
+    if recorded == sent and first.optional == values:
+        return ()
+    old, new = _comparable(first.optional, default_code), _comparable(values, default_code)
+    differing = [column.name for column, was, now in zip(REQUIRED, recorded, sent, strict=True) if was != now]
+    if old != new:
+        differing += [name for name in STORED if old.get(name) != new.get(name)]
+    return tuple(differing)
+
+
+def _comparable(values: Values, default_code: str) -> Values:
+    """Return the values of a row as they were sent, but for the currency, which counts by what it means."""
+    comparable = {name: value for name, value in values.items() if STORED[name].compared}
+    if comparable.get("kind") == LegKind.EMPTY:
+        del comparable["kind"]
+    if comparable.get("currency") == default_code:
+        del comparable["currency"]
+    return comparable

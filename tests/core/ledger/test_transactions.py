@@ -194,6 +194,22 @@ def test_an_id_with_other_fields_is_a_conflict_and_records_nothing(tx_id, legs, 
     assert bank.ledger.transfer_count == rows
 
 
+def test_an_id_conflict_does_not_depend_on_later_transactions_of_its_entry():
+    bank = market()
+    bank.transfer("taken#2", "ann", "fees", 1)
+    [done] = bank.apply(
+        SubmitTransactions(
+            [
+                transaction("taken", *ORDER),
+                transaction("taken#2", pay("ann", "fees", 1, currency="EUR")),
+                transaction("taken", currency("EUR", 2, is_default=True)),
+            ]
+        )
+    )
+    answers = [(one.reason, one.leg, one.differs) for one in done.outcomes]
+    assert answers == [(None, 2, ("client_tx_id",)), (None, 0, ("currency",)), (Reason.OK, 0, ())]
+
+
 def test_a_plain_transfer_cannot_take_the_id_of_a_leg_or_a_header():
     bank = market()
     submit(bank, "order", *ORDER)
