@@ -6,6 +6,7 @@ write_data.py makes the sets, and says what is in them. Whole nodes open them, i
 import json
 import re
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import attrs
@@ -13,12 +14,17 @@ import pytest
 
 from bankd.cli import main
 from bankd.client import TransferRequest
+from bankd.core.ledger.filed import RowKind, of_kind
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEW_FIELDS
 from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.offline.restore import INDEX_STEP
+from bankd.snapshot.backup_history import BackupHistory
+from bankd.snapshot.files import open_snapshot
 from bankd.types import TransferStatus
-from tests.compatibility.write_data import DATA, shown
+from tests.compatibility.write_data import DATA, shown, shown_legs, shown_settings, transactions
 from tests.in_process.harness.world import Settings, World, address_of, run
+from tests.snapshot.shop import shop
+from tests.snapshot.test_history import StoredFiles
 
 N1, N2, N3 = NODES = ("n1", "n2", "n3")
 N3_ENDS_BEFORE = 60  # entries of the log
@@ -76,6 +82,11 @@ async def has_everything(bank, stored):
             assert opened, f"{request_id} was refused"
         except (AccountExists, LimitExceeded):
             assert not opened, f"{request_id} was successful"
+    if "transactions" in holds:
+        assert shown_settings((await bank.list_accounts(limit=1000)).accounts) == holds["settings"]
+        assert all(one.repeated for one in await bank.submit_many(transactions()))
+        for tx_id, legs in holds["transactions"].items():
+            assert shown_legs(await bank.get_transaction(tx_id)) == legs
 
 
 async def have_equal_states(bank):
@@ -186,3 +197,14 @@ def test_backup_with_history_files_is_sound(version, files, capsys):
         "60",
         "a4aca74348e361dcf5741b0b38affd04",
     )
+
+
+def test_backup_with_transactions_and_history_files_of_both_formats_is_sound():
+    """It has files of 8 rows, and the bank of tests/snapshot/shop.py. This program must write the same files."""
+    path, files = DATA.with_name("backups") / "version-7.snap", StoredFiles()
+    assert main(["verify", str(path)]) == Exit.OK
+    with closing(open_snapshot(path)) as backup, closing(BackupHistory(backup)) as history:
+        formats = [history.reader(file).format for file in of_kind(backup.header.files, RowKind.TRANSFERS)]
+    assert formats == [1] + [2] * 8
+    ledger = shop().ledger
+    assert (backup.header.digest, backup.header.files) == (ledger.digest, files.take(ledger.freeze()).files)

@@ -9,16 +9,18 @@ its set stays as it is.
 """
 
 import json
+import shutil
 import sys
 import tarfile
 import time
 from contextlib import suppress
+from datetime import date
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import trio
 
-from bankd.client import TransferRequest
+from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
 from bankd.wire.client_codec import encode_submit_transfers
@@ -30,6 +32,7 @@ from tests.compatibility.program import TODAY, unpack
 from tests.in_process.harness.caller import Caller
 from tests.in_process.harness.client import CLUSTER
 from tests.processes.harness.clusters import N1, N2, N3, edit
+from tests.snapshot.shop import backup_of, shop
 
 DATA = Path(__file__).with_name("data")
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 25'
@@ -79,6 +82,8 @@ def fill(cluster, bank, version):
     transfers |= move(bank, "later", 60, **texts)
     if version > 3:
         transfers |= reverse(bank, "later 0")
+    if version > 6:
+        bank.submit_many(transactions())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -91,7 +96,7 @@ def fill(cluster, bank, version):
     transfers |= move(bank, "last", 90, **texts)
 
     index = bank.get_balance("alice").index
-    return {
+    holds = {
         "digests": [bank.cluster.digest(at, endpoint=cluster.addresses[N1]).digest.hex() for at in range(1, index + 1)],
         "accounts": {
             one.account: [one.balance, one.initial_balance, one.created_index, one.created_ns]
@@ -100,6 +105,10 @@ def fill(cluster, bank, version):
         "openings": openings,
         "transfers": {tx_id: shown(bank.get_transfer_status(tx_id)) for tx_id in transfers},
     }
+    if version > 6:
+        holds["transactions"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in transactions()}
+        holds["settings"] = shown_settings(bank.list_accounts(limit=1000).accounts)
+    return holds
 
 
 def upgrade(cluster, bank, version):
@@ -147,6 +156,39 @@ def reverse(bank, original):
     with suppress(InvalidReversal):
         bank.reverse(original, 10**6, tx_id=f"{original} returned again")
     return dict.fromkeys([f"{original} returned", f"{original} returned again"])
+
+
+def transactions():
+    """Return transactions with every kind of leg and every field. Some are refused, each for another reason."""
+    texts = {"memo": "März 🏦", "reference": "№ 7", "value_date": date(2026, 11, 30), "labels": {"till": "№ 2"}}
+    steps = {
+        "currencies": [legs.currency("EUR", exponent=2, default=True), legs.currency("JPY", exponent=0)],
+        "accounts": [
+            legs.open("ext:yen", currency="JPY", floor=NO_FLOOR),
+            legs.open("alice:yen", currency="JPY", ceiling=9000, labels={"tier": "gold"}),
+            legs.open("bob", exist_ok=True),
+            legs.open("card", floor=-500_00, state="no-credits"),
+            legs.open("gone", state="closed"),
+        ],
+        "exchange": [
+            legs.transfer("card", "alice", 10_00),
+            legs.transfer("ext:yen", "alice:yen", 1630, currency="JPY"),
+            legs.check("card", balance_min=-10_00, balance_max=0, available_min=0, available_max=490_00),
+        ],
+        "forced": [legs.transfer("alice", "card", 1, force=True, reverses="exchange#1")],
+        "sweeps": [
+            legs.transfer("card", "alice", 5, up_to=True, sweep=True),
+            legs.transfer("card", "alice", 10**6, up_to=True),
+        ],
+        "update": [legs.update("alice:yen", floor=0, labels={"tier": None, "city": "Ōsaka"})],
+        "undone": [legs.open("never"), legs.transfer("never", "nobody", 1)],
+        "frozen": [legs.transfer("alice", "bob", 1), legs.transfer("alice", "card", 1)],
+        "closed": [legs.transfer("alice", "gone", 1)],
+        "ceiling": [legs.transfer("ext:yen", "alice:yen", 9000, currency="JPY")],
+        "mismatch": [legs.transfer("alice", "alice:yen", 1)],
+        "check": [legs.check("card", balance_min=0)],
+    }
+    return [TransactionRequest(one, tx_id, **(texts if len(one) > 1 else {})) for tx_id, one in steps.items()]
 
 
 def move(bank, name, count, **texts):
@@ -197,6 +239,33 @@ def shown(transfer):
     return [*values, *texts]
 
 
+def shown_legs(transaction):
+    """As much of a transaction as must stay equal for ever, as JSON has it."""
+    flags = ("asked", "up_to", "sweep", "force")
+    return [
+        [
+            *shown(it),
+            it.kind,
+            it.reason.name,
+            it.currency,
+            str(it.value_date),
+            dict(it.labels),
+            json.dumps(dict(it.settings), sort_keys=True, default=dict),
+            *[getattr(it, name) for name in flags],
+        ]
+        for it in transaction.legs
+    ]
+
+
+def shown_settings(accounts):
+    return {
+        it.account: [it.currency, it.exponent, it.floor, it.ceiling, it.state, dict(it.labels), it.updated_index]
+        for it in accounts
+    }
+
+
 if __name__ == "__main__":
     with TemporaryDirectory() as sources:
         write(int(sys.argv[1]), unpack(Path(sources)))
+        if sys.argv[1] == "7":  # The set has too few rows for a history file.
+            shutil.copy(backup_of(shop().ledger, Path(sources)), DATA.with_name("backups") / "version-7.snap")

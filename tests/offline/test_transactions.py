@@ -27,19 +27,10 @@ from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
 from tests.core.ledger.bank import Bank
 from tests.offline.directories import TIME_NS, configuration, make, opening, vote
-from tests.snapshot.shop import SETUP, TRANSACTIONS, checkout, leg, pay, shop, submit
+from tests.snapshot.shop import SETUP, TRANSACTIONS, backup_of, checkout, leg, pay, shop, submit
 from tests.snapshot.test_streams import Node, config_of
 
 LONG_ROW = 40  # the header of the transaction "long". Its legs lie in this file of 8 rows, the next, and the snapshot
-
-
-def backup_of(ledger, directory):
-    """Take a snapshot with files of 8 rows. Return the path of a backup that has all of it in one file."""
-    node, data, path = Node(directory / "n1"), bytearray(), directory / "bank.snap"
-    snapshot = node.take(ledger)
-    node.fetch([])(0, snapshot.size_bytes, data.extend)
-    path.write_bytes(data)
-    return path
 
 
 @pytest.fixture

@@ -4,6 +4,7 @@ from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction
 from bankd.types import BALANCE_MAX, NO_FLOOR, LegKind
 from tests.core.ledger.bank import Bank, batch, create
+from tests.snapshot.test_streams import Node
 
 
 def pay(source, target, amount, **values):
@@ -63,3 +64,12 @@ def shop(entries=None):
     for entry in ENTRIES[:entries]:
         bank.apply(*entry)
     return bank
+
+
+def backup_of(ledger, directory):
+    """Take a snapshot with files of 8 rows. Return the path of a backup that has all of it in one file."""
+    node, data, path = Node(directory / "n1"), bytearray(), directory / "bank.snap"
+    snapshot = node.take(ledger)
+    node.fetch([])(0, snapshot.size_bytes, data.extend)
+    path.write_bytes(data)
+    return path
