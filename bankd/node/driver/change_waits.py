@@ -2,7 +2,7 @@
 
 Such a call is read like any other. If its page is empty, the caller does not get it. Instead the call waits here, and
 is read again when an entry has changed its account, or when its time is over. So transfers between other accounts cost
-a watch no read and no answer.
+a watch no read and no answer. Rows of other kinds than it asks for cost it a read, and no answer.
 
 The calls wait here and not in the replica, where every waiting call makes a follower apply each entry by itself, and
 makes a leader expect more writes. The node checks them once per tick, so a watch of a busy account gets one page for
@@ -34,6 +34,8 @@ class ChangeWait:
     mode: ReadMode
     until_ns: int
     deadline_ns: int
+    has_waited: bool = False
+    is_behind: bool = False  # its last read ended among rows of other kinds, so it is read again at the next tick
 
     def read(self) -> ReadCall:
         return ReadCall(self, self.query, self.mode, self.deadline_ns)
@@ -66,11 +68,14 @@ class ChangeWaits:
         if self._is_closed or not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
             return False
         page = result.answer
-        if not isinstance(page, ChangesPage) or page.changes or page.more:
+        if not isinstance(page, ChangesPage) or page.changes:
             return False
+        if page.more and not wait.has_waited:
+            return False  # the caller is catching up, which it does faster by itself
         if isinstance(wait.mode, Linearizable) and page.position > ChangePosition(LogIndex(result.index + 1), 0):
             return False  # the position is beyond the log, which the caller must learn now
         wait.query = attrs.evolve(wait.query, after=page.position, mark=page.mark)
+        wait.has_waited, wait.is_behind = True, page.more
         self._next_index = min(self._next_index, page.position.index) if self._waits else page.position.index
         self._waits.append(wait)
         return True
@@ -89,7 +94,9 @@ class ChangeWaits:
         if changed is None:
             return self._take(self._waits)
         concerned = {None, *changed} if changed else ()  # a watch without an account asks for every change
-        return self._take([wait for wait in self._waits if wait.until_ns <= now_ns or wait.query.account in concerned])
+        return self._take(
+            [one for one in self._waits if one.until_ns <= now_ns or one.is_behind or one.query.account in concerned]
+        )
 
     def take_all(self) -> list[ReadCall]:
         """Remove all calls, and return their last reads. The node shuts down, so no call waits from now on."""

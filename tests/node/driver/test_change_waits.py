@@ -5,11 +5,14 @@ import pytest
 import trio
 
 from bankd.auth.roles import Role
+from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ChangePosition, ListChanges
+from bankd.core.ledger.reads import history
 from bankd.node.driver.change_waits import ChangeWait, ChangeWaits
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
-from bankd.types import LINEARIZABLE, AtLeast, Stale
+from bankd.pb.ledger_pb2 import ListChangesRequest
+from bankd.types import LINEARIZABLE, AtLeast, LegKind, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
@@ -19,6 +22,7 @@ from tests.in_process.harness.world import NODES
 from tests.node.admission.test_access import CREATE, TOKENS, connect, protect, reason
 from tests.node.admission.test_access import certificates as certificates
 from tests.node.admission.test_access import tokens as tokens
+from tests.node.admission.test_origins import submit
 from tests.node.scenarios import in_world
 
 WAIT_S = 5
@@ -36,9 +40,15 @@ async def amounts(caller):
 
 @pytest.fixture
 def reads(monkeypatch):
-    """The accounts of all queries that ledgers answer."""
+    """The accounts of all queries for changes that ledgers answer."""
     accounts, read = [], Ledger.read
-    monkeypatch.setattr(Ledger, "read", lambda self, query: accounts.append(query.account) or read(self, query))
+
+    def noting_read(self, query):
+        if isinstance(query, ListChanges):
+            accounts.append(query.account)
+        return read(self, query)
+
+    monkeypatch.setattr(Ledger, "read", noting_read)
     return accounts
 
 
@@ -67,6 +77,31 @@ async def test_a_commit_wakes_only_the_watches_that_it_concerns(world, reads, mo
         assert "quiet" not in reads
         assert await amounts(quiet) == ([], world.node(leader).replica.ledger.applied_index)
         assert trio.current_time() - began_s >= WAIT_S
+
+
+@in_world()
+async def test_rows_of_other_kinds_end_no_wait_and_are_read_once(world, reads, monkeypatch):  # K35
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 3)  # so the four rows of the checks take two reads
+    await world.start()
+    leader = await world.wait_leader()
+    async with world.client() as client:
+        await open_two(client)
+        latest = world.node(leader).replica.ledger.applied_index
+        payments, updates, writer = [await world.dial(leader) for _ in range(3)]
+        await payments.send(*waiting_for(None, latest, wait_s=30))
+        request = ListChangesRequest(after=str(latest), wait_ms=30_000, kinds=["update"])
+        await updates.send(Method.LIST_CHANGES, request.SerializeToString())
+        await trio.sleep(0.5)
+        reads.clear()
+        checks = [Leg(LegKind.CHECK, "a", values={"balance_min": 0})] * 3
+        assert await reason(writer, *submit("checks", *checks)) == ""
+        await trio.sleep(3)
+        assert (world.node(leader)._change_waits.count, len(reads)) == (2, 4)
+        assert await reason(writer, *submit("freeze", Leg(LegKind.UPDATE, "a", values={"ceiling": 10**6}))) == ""
+        with trio.fail_after(1):
+            assert (await amounts(updates))[0] == [0]
+            await client.move("a", "b", 7)
+            assert (await amounts(payments))[0] == [7]
 
 
 @in_world()
