@@ -2,8 +2,8 @@
 
 A gateway and a node must give the same answers, byte for byte. So a request is checked here by the functions that
 decode it on a node. Then its own bytes travel to a node, and the node's answer travels back. The client in between
-retries within the given time, follows leaders, and keeps the call's id. Transfers are the exception: the client gathers
-those of many callers into one request. The answer to each is encoded here, by the function that a node uses.
+retries within the given time, follows leaders, and keeps the call's id. Single transfers and transactions are the
+exception: the client gathers those of many calls into one request (rows.py), and its answer is split as at a node.
 
 A server answers many calls at a time, so a call has no task of its own: the client calls back.
 
@@ -21,23 +21,32 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.client.core.calls import transfer_row
+from bankd.client.core.batches import AnyRow
 from bankd.client.core.pending import Call, Pending
-from bankd.client.core.transfers import needed_features, result_of
+from bankd.client.core.transfers import needed_features
 from bankd.client.drivers.aio_driver import AioDriver
-from bankd.client.results import Transfer
-from bankd.core.ledger.commands import CreateAccount, RowDetail, SubmitTransfers, TransfersDone
-from bankd.errors import BankError, IdConflict, OutcomeUnknown, Refusal, TransferRefused
+from bankd.core.columns import needed_version
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
+from bankd.core.ledger.queries import (
+    GetTransaction,
+    ListAccounts,
+    ListChanges,
+    ListCurrencies,
+    ListTransfers,
+    Query,
+    SumBalances,
+)
+from bankd.errors import BankError, OutcomeUnknown, Refusal
+from bankd.gateway.rows import GATHERED_BYTES_MAX, TransactionRow, TransferRow
 from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.grpc_api.errors import to_refusal
 from bankd.pb import ledger_pb2
-from bankd.types import ROW_ID_CONFLICT, AccountId, LogIndex, TimeNs
-from bankd.wire.client_codec import without_repeated_opening, without_repeats
-from bankd.wire.hello import Feature
+from bankd.types import LegKind
+from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
+from bankd.wire.hello import NO_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import Read, Write, decode_request
-from bankd.wire.responses import encode_response
 
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
@@ -63,27 +72,19 @@ class BankGateway:
             case Refusal():
                 answer(request)
                 return nothing
-            case Read() if method in HISTORY_CALLS:
-                page = Call(method, _with_suffix_apart(method, body), bytes, features=Feature.HISTORY)
-                return self._forward(page, timeout_s, answer)
-            case Read():
-                return self._forward(Call(method, body, bytes), timeout_s, answer)
+            case Read(query=query):
+                body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
+                return self._forward(Call(method, body, bytes, features=_needed_features(query)), timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
-                tx_id, source, target, amount, optional = columns.row(0)
-                row = transfer_row(source, target, amount, tx_id, **optional)
-                self._client.submit_transfer(row, timeout_s)
-                return self._wait(row, lambda: encode_response(method, request, transfer_done(result_of(row))), answer)
+                row = TransferRow(columns.tx_ids[0], since=needed_version(columns.optional), command=columns)
+                return self._gather(row, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns):
-                features = needed_features(columns)
-                batch = Call(
-                    method,
-                    body,
-                    bytes,
-                    idempotency_key=columns.tx_ids[0],
-                    write=True,
-                    features=features,
-                    decode_again=without_repeats,
-                )
+                batch = _write(method, body, columns.tx_ids[0], needed_features(columns), without_repeats)
+                return self._forward(batch, timeout_s, answer)
+            case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
+                return self._gather(TransactionRow(only.tx_id, body=body, legs=len(only.legs)), timeout_s, answer)
+            case Write(command=SubmitTransactions(transactions=[first, *_])):
+                batch = _write(method, body, first.tx_id, Feature.TRANSACTIONS, without_repeated_transactions)
                 return self._forward(batch, timeout_s, answer)
             case Write(command=CreateAccount() as command):
                 return self._create_account(command, body, timeout_s, answer)
@@ -97,16 +98,13 @@ class BankGateway:
         else:
             idempotency_key = self._client.make_id()
             body += request_id_field(idempotency_key)
-        opening = Call(
-            Method.CREATE_ACCOUNT,
-            body,
-            bytes,
-            idempotency_key=idempotency_key,
-            write=True,
-            decode_again=without_repeated_opening,
-        )
+        opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key, NO_FEATURES, without_repeated_opening)
         pending = self._client.submit(opening, timeout_s)
         return self._wait(pending, partial(_opened, command, pending), answer)
+
+    def _gather(self, row: AnyRow, timeout_s: float, answer: Answer) -> Forget:
+        self._client.submit_transfer(row, timeout_s)
+        return self._wait(row, row.take, answer)
 
     def _forward(self, call: Call[bytes], timeout_s: float, answer: Answer) -> Forget:
         pending = self._client.submit(call, timeout_s)
@@ -144,6 +142,11 @@ class _Waiter:
         self._answer(answer)
 
 
+def _write(method: Method, body: bytes, key: str, features: Feature, again: Callable[[bytes], bytes]) -> Call[bytes]:
+    """Return the call for a write that travels alone. `again` makes its answer if an earlier try may have arrived."""
+    return Call(method, body, bytes, idempotency_key=key, write=True, features=features, decode_again=again)
+
+
 def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
     try:
         return pending.take()
@@ -151,26 +154,19 @@ def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
         raise OutcomeUnknown(opening_unknown(command, error.refusal)) from None
 
 
-def transfer_done(row: Transfer) -> TransfersDone:
-    """Turn the client's result of one transfer back into the ledger's outcome.
-
-    A recorded refusal is an outcome, and so is an id conflict.
-
-    Raises:
-      BankError: the transfer has no outcome.
-    """
-    differs: tuple[str, ...] = ()
-    match row.error:
-        case None | TransferRefused():
-            outcome = int(row.status)
-        case IdConflict() as conflict:
-            outcome, differs = ROW_ID_CONFLICT, conflict.differs
-        case error:
-            raise error
-    index, time_ns = LogIndex(row.index), TimeNs(row.time_ns)
-    missing = tuple(map(AccountId, row.missing))
-    detail = RowDetail(index, time_ns, row.available, differs, missing, row.repeated)
-    return TransfersDone(index, time_ns, bytes([outcome]), {0: detail})
+def _needed_features(query: Query) -> Feature:
+    """Return what a node must announce to be asked this. An older one would ignore the conditions that it lacks."""
+    match query:
+        case GetTransaction() | ListCurrencies() | SumBalances():
+            return Feature.TRANSACTIONS
+        case ListAccounts() if query.prefix or query.labels:
+            return Feature.TRANSACTIONS
+        case ListTransfers() if query.reference or query.value_date_min or query.value_date_max:
+            return Feature.TRANSACTIONS
+        case ListTransfers() | ListChanges():
+            return Feature.HISTORY if query.kinds in ((), (LegKind.TRANSFER,)) else Feature.TRANSACTIONS
+        case _:
+            return NO_FEATURES
 
 
 def _with_suffix_apart(method: Method, body: bytes) -> bytes:

@@ -66,6 +66,18 @@ def submit(*rows):
     return Call("SubmitTransfers", dict(zip(names, map(list, columns), strict=True)))
 
 
+def transaction(tx_id, *legs, **fields):
+    return Call("SubmitTransactions", {"transactions": [{"tx_id": tx_id, "legs": list(legs), **fields}]})
+
+
+def leg(kind, **fields):
+    return {kind: fields}
+
+
+def move(source, target, amount):
+    return leg("transfer", source=source, target=target, amount=str(amount))
+
+
 def by(role, call):
     return attrs.evolve(call, caller=role)
 
@@ -269,9 +281,34 @@ CASES = {
     ],
 }
 
+TRANSACTION_CASES = {
+    "K24 a refused transaction names its leg, and moves nothing": [
+        *TWO_ACCOUNTS,
+        (
+            transaction("~t", move("~a", "~b", 60), move("~a", "~b", 60)),
+            {"outcome": {"reason": "INSUFFICIENT_FUNDS", "leg": 2, "available": "40"}},
+        ),
+        holds("~a", 100),
+        (transaction("~u", move("~a", "~b", 60), move("~a", "~b", 40)), {"outcome": {"status": "COMMITTED_OK"}}),
+        (Call("SumBalances", {"prefix": "~b"}), {"sum": {"balance": "100", "accounts": "1"}}),
+        (status("~u"), Refused("FAILED_PRECONDITION", "NOT_A_TRANSFER")),
+        (transaction("~u", move("~a", "~b", 60)), {"outcome": {"status": "UNKNOWN", "reason": "ID_CONFLICT"}}),
+    ],
+    "K34 a row has its caller, whose role limits its legs": [
+        (by("manager", transaction("~t", leg("open", account="mine~", floor="-5"))), DENIED),
+        (by("teller", transaction("~t", leg("currency", currency="JPY", exponent=0))), DENIED),
+        (by("teller", transaction("~t", leg("open", account="~a"))), {"outcome": {"status": "COMMITTED_OK"}}),
+        (Call("GetTransaction", {"tx_id": "~t"}), {"row": {"kind": "open", "caller": "teller"}}),
+        (transfer("~a", "~x", 1, "~u"), NO_ACCOUNT),
+        (status("~u"), {"caller": "admin"}),
+    ],
+}
+CASES |= TRANSACTION_CASES
+
 # Clients that never send such requests: they cut batches and check times themselves, and the one for Node.js knows
 # no leases.
 NEVER_SENT_BY = {
+    **dict.fromkeys(TRANSACTION_CASES, ("TypeScript", "BankClient")),  # their own tests have transactions
     "K22 a time in seconds": ("TypeScript", "BankClient"),
     "K12 a lease read": ("TypeScript",),
     "K16 batches without a row, and with too many": ("TypeScript", "BankClient"),
@@ -398,4 +435,5 @@ RESTART_CASES = {
 ELSEWHERE = {
     "K14": "tests/core/ledger and tests/storage",
     "K18": "the messages in this table may change",
+    **{f"K{number}": "tests/core/ledger" for number in (23, *range(25, 34), 35, 36)},
 }

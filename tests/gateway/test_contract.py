@@ -195,6 +195,8 @@ def check(client, call, answer, expected):
         answer["sum of the balances"] = sum(int(account["balance"]) for account in answer["accounts"])
     if "ids" in expected:
         answer["ids"] = [tx_id_of(one) for one in answer["transfers"]]
+    for first in expected.keys() & {"outcome", "row", "sum"}:
+        answer[first] = answer[f"{first}s"][0]
     if "changed" in expected:
         answer["changed"] = [
             one["opened"]["account"]["id"] if one.get("opened") else tx_id_of(one["transfer"])

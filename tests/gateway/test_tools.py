@@ -42,12 +42,17 @@ def run(command, folder=ROOT):
 def test_commands_of_the_page_open_an_account_pay_and_read_a_balance(bank, gateway_address):
     bank.create("alice")
     plain = [command.replace("127.0.0.1:50051", gateway_address) for command in COMMANDS if ":50051" in command]
-    services, template, _, paid, balance, methods, same_balance = map(run, plain)
+    services, template, _, paid, balance, methods, same_balance, *of_transactions = map(run, plain)
     assert set(SERVICES) <= set(services.split())
     assert '"client_tx_id": {' in template
     assert json.loads(paid)["status"] == "COMMITTED_OK"
     assert json.loads(balance)["balance"] == json.loads(same_balance)["balance"] == "3000"
     assert set(methods.split()) >= METHODS
+    submitted, found, currencies, sums = map(json.loads, of_transactions)
+    assert submitted["outcomes"][0]["status"] == "COMMITTED_OK"
+    assert [row.get("kind") for row in found["rows"]] == ["transaction", "open", None, None]
+    assert currencies["currencies"][0]["exponent"] == 2
+    assert sums["sums"][0]["balance"] == "30"
 
 
 @pytest.mark.parametrize("door", ["tls_address", "node_tls_address"])

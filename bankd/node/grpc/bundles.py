@@ -1,8 +1,9 @@
 """Decode gRPC calls into a bundle, and encode the answer to each of them from the bundle's result.
 
 `core/ledger/bundles.py` says how calls share a request. Each call gets the answer that it would get alone. Where the
-bundle cannot give that, the call goes alone: a transfer with unknown fields, a balance in another read mode or of an
-account that does not exist, and all calls of a bundle whose refusal is not retryable.
+bundle cannot give that, the call goes alone: a transfer with unknown fields, a call with several transactions, a
+balance in another read mode or of an account that does not exist, and all calls of a bundle whose refusal is not
+retryable.
 """
 
 from collections.abc import Sequence
@@ -14,19 +15,19 @@ import attrs
 from google.protobuf.message import DecodeError
 
 from bankd.core.columns import BY_NAME
-from bankd.core.ledger.bundles import SHARED_READ, join_transfers, split_outcome
-from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
+from bankd.core.ledger.bundles import SHARED_READ, join_transfers
 from bankd.core.ledger.core import Ledger
 from bankd.errors import Refusal
+from bankd.grpc_api.shared_answers import transaction_answers, transfer_answers
 from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, TransferRequest
-from bankd.types import Linearizable, TransferStatus, TxId
-from bankd.wire.client_codec import encode_get_balance, encode_submit_transfers
+from bankd.pb.ledger_pb2 import SubmitTransactionsRequest
+from bankd.types import Linearizable
+from bankd.wire.client_codec import decode_submit_transfers, encode_get_balance, encode_submit_transfers
 from bankd.wire.methods import Method
-from bankd.wire.requests import Write
-from bankd.wire.responses import encode_balance, encode_response
+from bankd.wire.responses import encode_balance
 
-BUNDLED: Final = frozenset({Method.TRANSFER, Method.GET_BALANCE})
-BUNDLED_BYTES_MAX: Final = 1024  # the size of one call's request; the longest ids and texts fit
+BUNDLED: Final = frozenset({Method.TRANSFER, Method.SUBMIT_TRANSACTIONS, Method.GET_BALANCE})
+BUNDLED_BYTES_MAX: Final = 1024  # the size of one call's request; a transfer with the longest ids and texts fits
 BUNDLE_CALLS_MAX: Final = 256  # so many calls take a few milliseconds
 # The limit for all bundles together. One turn may have to answer all of them, while other reads are answered in slices.
 BALANCES_WAITING_MAX: Final = 512
@@ -45,12 +46,14 @@ class Bundle:
     has: Sequence[bool]  # for each call that was offered, whether it is in the bundle
     method: Method
     body: bytes
-    ids: Sequence[Any]  # for each call in the bundle, the id of its transfer or of its account
+    asked: Any  # what the calls in the bundle ask for: a batch, their requests with a transaction, or their accounts
 
 
 def make_bundle(method: Method, bodies: Sequence[bytes]) -> Bundle | None:
     """Return the bundle for these requests of one method, or None if each must go alone."""
     try:
+        if method is Method.SUBMIT_TRANSACTIONS:
+            return _of_transactions(bodies)
         return _of_transfers(bodies) if method is Method.TRANSFER else _of_balances(bodies)
     except DecodeError:
         return None
@@ -64,7 +67,7 @@ def _of_transfers(bodies: Sequence[bytes]) -> Bundle | None:
         return None
     batch = join_transfers(rows)
     body = encode_submit_transfers(*batch.columns)
-    return Bundle(has, Method.SUBMIT_TRANSFERS, body, batch.tx_ids)
+    return Bundle(has, Method.SUBMIT_TRANSFERS, body, batch)
 
 
 def _is_all_known(request: TransferRequest) -> bool:
@@ -73,17 +76,11 @@ def _is_all_known(request: TransferRequest) -> bool:
     return request.ByteSize() == size
 
 
-def transfer_answers(bundle: Bundle, done: TransfersDone) -> list[Part]:
-    """Return the answer to each call of a bundle of transfers."""
-    tx_ids = bundle.ids
-    if not done.details and done.outcomes.count(TransferStatus.COMMITTED_OK) == len(tx_ids):
-        return [_answer_to(tx_ids[0], done)] * len(tx_ids)  # the usual case: all rows get the same bytes
-    return list(map(_answer_to, tx_ids, split_outcome(done, [1] * len(tx_ids))))
-
-
-def _answer_to(tx_id: TxId, done: TransfersDone) -> bytes | Refusal:
-    """Encode the outcome of one row as the answer to a Transfer call. A refusal names only the id of its request."""
-    return encode_response(Method.TRANSFER, Write(Method.TRANSFER, SubmitTransfers((tx_id,), (), (), ()), b""), done)
+def _of_transactions(bodies: Sequence[bytes]) -> Bundle | None:
+    # Each is parsed alone, because the bytes of one that is cut off would take in those of the next.
+    has = [len(SubmitTransactionsRequest.FromString(body).transactions) == 1 for body in bodies]
+    requests = list(compress(bodies, has))
+    return Bundle(has, Method.SUBMIT_TRANSACTIONS, b"".join(requests), requests) if requests else None
 
 
 def _of_balances(bodies: Sequence[bytes]) -> Bundle | None:
@@ -93,7 +90,14 @@ def _of_balances(bodies: Sequence[bytes]) -> Bundle | None:
     return Bundle(has, Method.GET_BALANCE, _ANY_BALANCE, accounts) if accounts else None
 
 
+def write_answers(bundle: Bundle, answer: bytes) -> Sequence[Part]:
+    """Return the answer to each call of a bundle of writes. Raises ProtocolError if `answer` does not fit it."""
+    if bundle.method is Method.SUBMIT_TRANSACTIONS:
+        return transaction_answers(bundle.asked, answer)
+    return transfer_answers(bundle.asked, decode_submit_transfers(answer, len(bundle.asked)))
+
+
 def balance_answers(bundle: Bundle, ledger: Ledger) -> list[Part]:
     """Return the answer to each call of a bundle of balances. Call this in the turn that answers the shared read."""
     index = ledger.applied_index
-    return [None if balance is None else encode_balance(balance, index) for balance in ledger.balances(bundle.ids)]
+    return [None if found is None else encode_balance(found, index) for found in ledger.balances(bundle.asked)]

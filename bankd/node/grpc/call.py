@@ -6,12 +6,12 @@ import attrs
 
 from bankd.client.core.call_errors import ErrorFor, deadline_error
 from bankd.client.core.retry_state import RetryState
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.errors import BankError, OutcomeUnknown, Refusal
 from bankd.grpc_api.backend import Answer, opening_unknown, request_id_field
 from bankd.grpc_api.errors import to_refusal
 from bankd.pb import bank_pb2
-from bankd.wire.client_codec import without_repeated_opening, without_repeats
+from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import Write, decode_request
 
@@ -56,6 +56,8 @@ class Call(RetryState):
             return without_repeated_opening(body)
         if self.method is Method.SUBMIT_TRANSFERS:
             return without_repeats(body)
+        if self.method is Method.SUBMIT_TRANSACTIONS:
+            return without_repeated_transactions(body)
         if self.method is Method.TRANSFER:
             response = bank_pb2.TransferResponse.FromString(body)
             response.repeated = False
@@ -70,10 +72,12 @@ class Call(RetryState):
         return to_refusal(error)
 
     def _find_id(self) -> str:
-        """Return the id of a transfer or of a batch's first row, else "". This is slow for a large batch."""
+        """Return the id of the first transfer or transaction, else "". This is slow for a large batch."""
         match decode_request(self.method, self.body):
             case Write(command=SubmitTransfers(tx_ids=tx_ids)):
                 return tx_ids[0]
+            case Write(command=SubmitTransactions(transactions=transactions)):
+                return transactions[0].tx_id
         return ""
 
 

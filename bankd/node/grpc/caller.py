@@ -14,13 +14,13 @@ from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone
 from bankd.driver.forwarding import CallCount
 from bankd.errors import ProtocolError, Refusal
+from bankd.grpc_api.shared_answers import transfer_answers
 from bankd.node.admission.access import PresentRights
 from bankd.node.driver.node import Node
-from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, balance_answers, make_bundle, transfer_answers
+from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, balance_answers, make_bundle, write_answers
 from bankd.node.grpc.call import Call
 from bankd.node.io.replies import CallResult, Replies, encode_result
 from bankd.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
-from bankd.wire.client_codec import decode_submit_transfers
 from bankd.wire.frames import RESPONSE, Frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
@@ -92,11 +92,13 @@ class _Answers(Replies):
 
     def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
         if call_id in self._bundles and isinstance(result, TransfersDone):
-            self._end_bundle(call_id, transfer_answers(self._bundles[call_id][0], result))
+            self._end_bundle(call_id, transfer_answers(self._bundles[call_id][0].asked, result))
         elif call_id in self._bundles and isinstance(result, ReadDone):
             self._end_bundle(call_id, balance_answers(self._bundles[call_id][0], self._replica.ledger))
         elif isinstance(body := encode_result(method, request, result), Refusal):
             return body
+        elif call_id in self._bundles:
+            self._end_bundle(call_id, write_answers(self._bundles[call_id][0], body))
         else:
             self._answers.append((call_id, body))
         return None
@@ -111,9 +113,8 @@ class _Answers(Replies):
         try:
             if answer.kind is not RESPONSE:
                 self.push_refusal(method, call_id, decode_refusal(answer.body))
-            elif call_id in self._bundles:  # of transfers, because reads are not forwarded
-                bundle, numbers = self._bundles[call_id]
-                self._end_bundle(call_id, transfer_answers(bundle, decode_submit_transfers(answer.body, len(numbers))))
+            elif call_id in self._bundles:  # of writes, because reads are not forwarded
+                self._end_bundle(call_id, write_answers(self._bundles[call_id][0], answer.body))
             else:
                 self._answers.append((call_id, answer.body))
         except ProtocolError:  # the leader had the call, and its answer cannot be read

@@ -7,8 +7,8 @@ gRPC clients know nothing of leaders. So a call is tried again here, with the sa
 while there is no leader or after its answer was lost. The client's `RetryState` decides whether and when, and whether a
 call without a result ends as "not done" or as "unknown". This module only schedules the tries.
 
-Writes reach the node in groups (write_groups.py). The transfers or balances that one caller asks for together are one
-request (bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
+Writes reach the node in groups (write_groups.py). The transfers, transactions or balances that one caller asks for
+together are one request (bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
 
 A write that waits for a leader is not tried before there is one. The waiting calls are then tried in slices, and all
 other tasks of the node run between two slices. After a failure there may be thousands of calls, and the heartbeats of a
