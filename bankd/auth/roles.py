@@ -57,6 +57,7 @@ ALLOWED: Final[Mapping[int, Set[Role]]] = {  # by method
     Method.GET_TRANSACTION: ALL,
     Method.LIST_CURRENCIES: ALL,
     Method.SUM_BALANCES: ALL,
+    Method.DRY_RUN: ALL,  # it shows nothing that reads do not show, and says whether the real calls would be denied
     Method.GET_NODE_STATUS: ALL,
     Method.GET_MEMBERS: ALL,
     Method.GET_DIGEST: OPERATORS,

@@ -24,6 +24,7 @@ from bankd.types import (
 if TYPE_CHECKING:
     from bankd.client import legs
     from bankd.client.aio import BankClient, ClusterAdmin
+    from bankd.client.dry_run_operations import AccountRequest, DryRunResult
     from bankd.client.results import (
         Account,
         AccountsPage,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
 
 _HOMES = {
     "Account": "results",
+    "AccountRequest": "dry_run_operations",
     "AccountsPage": "results",
     "Balance": "results",
     "BalanceSum": "transaction_results",
@@ -48,6 +50,7 @@ _HOMES = {
     "Change": "results",
     "ChangesPage": "results",
     "ClusterAdmin": "aio",
+    "DryRunResult": "dry_run_operations",
     "Leg": "legs",
     "RetryPolicy": "retry",
     "Sums": "transaction_results",
@@ -65,6 +68,7 @@ __all__ = [
     "NO_CEILING",
     "NO_FLOOR",
     "Account",
+    "AccountRequest",
     "AccountsPage",
     "AtLeast",
     "Balance",
@@ -75,6 +79,7 @@ __all__ = [
     "ChangesPage",
     "ClusterAdmin",
     "Currency",
+    "DryRunResult",
     "Lease",
     "Leg",
     "Linearizable",

@@ -15,6 +15,7 @@ from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.environment import SYSTEM, Environment
+from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
@@ -121,6 +122,7 @@ class BankClient:
     submit = TransactionOperations.submit
     try_submit = TransactionOperations.try_submit
     submit_many = TransactionOperations.submit_many
+    dry_run = DryRunOperations.dry_run
     get_transaction = TransactionOperations.get_transaction
     reverse_transaction = TransactionOperations.reverse_transaction
     add_currency = TransactionOperations.add_currency

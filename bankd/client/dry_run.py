@@ -1,44 +1,57 @@
-"""Decide transfers locally, by the ledger's own rules, without sending them."""
+"""Make a dry run of transfers in this process, for nodes that are too old to make one.
 
+Their banks have neither currencies nor settings, so balances and recorded transfers are all that counts. The small
+ledger that decides is the one that a node would use.
+"""
+
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
+
+import attrs
 
 from bankd.client.core import calls
 from bankd.client.results import Transfer, TransferRequest
 from bankd.core.columns import values_of
 from bankd.core.ledger.commands import TransferRecord, TransfersDone
-from bankd.core.ledger.partial_ledger import make_partial_ledger
-from bankd.types import BATCH_TRANSFERS_MAX, AccountId, LogIndex, TimeNs, TxId
+from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.excerpt import Excerpt, Names, RecordedRow
+from bankd.core.ledger.partial_ledger import decide, finish
+from bankd.core.ledger.state.settings import DEFAULT_BOUNDS
+from bankd.types import BATCH_TRANSFERS_MAX, DEFAULT_CURRENCY, AccountId, LogIndex, TimeNs, TxId
 
 
-class DryRun:
-    """The part of the bank that some transfers need, as of a log index. They take effect in it, one after the other."""
+def decide_locally(
+    requests: Sequence[TransferRequest], index: int, balances: Mapping[str, int], recorded: Sequence[Transfer]
+) -> list[Transfer]:
+    """Return what `transfer_many` would answer after this log index. Each request must have a `tx_id`.
 
-    def __init__(self, index: int, balances: Mapping[str, int], recorded: Sequence[Transfer]) -> None:
-        """Start from the bank as it was at `index`.
+    `balances` has those accounts that the requests name and that existed then. `recorded` has the transfers that were
+    recorded under their ids, those that they reverse, and all reversals of these.
 
-        `balances` has those accounts that the transfers name and that existed. `recorded` has the transfers that were
-        recorded under their ids, and for each reversal among these the transfer that it reversed.
-        """
-        records = [_record(transfer) for transfer in recorded]
-        time_ns = TimeNs(max([record.time_ns for record in records], default=0))
-        accounts = {AccountId(account): balance for account, balance in balances.items()}
-        self._ledger = make_partial_ledger(LogIndex(index), time_ns, accounts, records)
+    Raises:
+      InvalidArgument: a request is invalid.
+    """
+    returned = defaultdict[str, list[int]](list)
+    for transfer in recorded:
+        if transfer.ok:
+            returned[transfer.reverses].append(transfer.amount)
+    excerpt = Excerpt(
+        (DEFAULT_CURRENCY,),
+        {AccountId(account): (balance, "", DEFAULT_BOUNDS, "") for account, balance in balances.items()},
+        {TxId(one.tx_id): _row(one, returned.get(one.tx_id, ())) for one in recorded},
+    )
+    batches = list(calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []))
+    commands = [batch.command for batch in batches]
+    outcomes, _ = finish(decide(Ledger, excerpt, LogIndex(index), TimeNs(0), commands, Names()))
+    results: list[Transfer] = []
+    for batch, done in zip(batches, outcomes, strict=True):
+        assert isinstance(done, TransfersDone), f"a valid batch was answered with {done}"
+        results += batch.read(done)
+    return results
 
-    def transfer_many(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
-        """Return what `transfer_many` would answer. Each request must have a `tx_id`. Raises InvalidArgument."""
-        results: list[Transfer] = []
-        for batch in calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []):
-            ledger = self._ledger
-            outcomes = ledger.apply(LogIndex(ledger.applied_index + 1), ledger.last_time_ns, [batch.command])
-            assert isinstance(outcomes, list), "a partial ledger has no history files"
-            [done] = outcomes
-            assert isinstance(done, TransfersDone), f"a valid batch was answered with {done}"
-            results += batch.read(done)
-        return results
 
-
-def _record(transfer: Transfer) -> TransferRecord:
-    return TransferRecord(
+def _row(transfer: Transfer, returned: Sequence[int]) -> RecordedRow:
+    record = TransferRecord(
         tx_id=TxId(transfer.tx_id),
         source=AccountId(transfer.source),
         target=AccountId(transfer.target),
@@ -50,3 +63,16 @@ def _record(transfer: Transfer) -> TransferRecord:
         optional=values_of(transfer),
         missing=tuple(map(AccountId, transfer.missing)),
     )
+    return RecordedRow(record, sum(returned), len(returned))
+
+
+@attrs.frozen
+class DryRun:
+    """The arguments of `decide_locally` that describe the bank."""
+
+    index: int
+    balances: Mapping[str, int]
+    recorded: Sequence[Transfer]
+
+    def transfer_many(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
+        return decide_locally(requests, self.index, self.balances, self.recorded)

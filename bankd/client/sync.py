@@ -13,6 +13,7 @@ from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.base import blocking, run_blocking
 from bankd.client.drivers.sync_driver import SyncDriver
+from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
@@ -124,6 +125,7 @@ class SyncBankClient:
     submit = blocking(TransactionOperations.submit)
     try_submit = blocking(TransactionOperations.try_submit)
     submit_many = blocking(TransactionOperations.submit_many)
+    dry_run = blocking(DryRunOperations.dry_run)
     get_transaction = blocking(TransactionOperations.get_transaction)
     reverse_transaction = blocking(TransactionOperations.reverse_transaction)
     add_currency = blocking(TransactionOperations.add_currency)

@@ -43,6 +43,7 @@ SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {
         "GetTransaction": Method.GET_TRANSACTION,
         "ListCurrencies": Method.LIST_CURRENCIES,
         "SumBalances": Method.SUM_BALANCES,
+        "DryRun": Method.DRY_RUN,
     },
 }
 

@@ -313,6 +313,68 @@ class BalanceSum(_message.Message):
     accounts: int
     def __init__(self, currency: _Optional[_Union[Currency, _Mapping]] = ..., balance: _Optional[str] = ..., accounts: _Optional[int] = ...) -> None: ...
 
+class DryRunRequest(_message.Message):
+    __slots__ = ("calls", "read", "at_index", "keep", "carried")
+    class CarriedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    AT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    CARRIED_FIELD_NUMBER: _ClassVar[int]
+    calls: _containers.RepeatedCompositeFieldContainer[DryRunCall]
+    read: _bank_pb2.ReadOptions
+    at_index: int
+    keep: _containers.RepeatedScalarFieldContainer[str]
+    carried: _containers.ScalarMap[str, bytes]
+    def __init__(self, calls: _Optional[_Iterable[_Union[DryRunCall, _Mapping]]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., keep: _Optional[_Iterable[str]] = ..., carried: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class DryRunCall(_message.Message):
+    __slots__ = ("create_account", "submit_transfers", "submit_transactions")
+    CREATE_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_TRANSFERS_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    create_account: _bank_pb2.CreateAccountRequest
+    submit_transfers: SubmitTransfersRequest
+    submit_transactions: SubmitTransactionsRequest
+    def __init__(self, create_account: _Optional[_Union[_bank_pb2.CreateAccountRequest, _Mapping]] = ..., submit_transfers: _Optional[_Union[SubmitTransfersRequest, _Mapping]] = ..., submit_transactions: _Optional[_Union[SubmitTransactionsRequest, _Mapping]] = ...) -> None: ...
+
+class DryRunResponse(_message.Message):
+    __slots__ = ("answers", "index", "denied", "carried")
+    class CarriedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    DENIED_FIELD_NUMBER: _ClassVar[int]
+    CARRIED_FIELD_NUMBER: _ClassVar[int]
+    answers: _containers.RepeatedCompositeFieldContainer[DryRunAnswer]
+    index: int
+    denied: bool
+    carried: _containers.ScalarMap[str, bytes]
+    def __init__(self, answers: _Optional[_Iterable[_Union[DryRunAnswer, _Mapping]]] = ..., index: _Optional[int] = ..., denied: bool = ..., carried: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class DryRunAnswer(_message.Message):
+    __slots__ = ("create_account", "submit_transfers", "submit_transactions", "differs")
+    CREATE_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_TRANSFERS_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    DIFFERS_FIELD_NUMBER: _ClassVar[int]
+    create_account: _bank_pb2.CreateAccountResponse
+    submit_transfers: SubmitTransfersResponse
+    submit_transactions: SubmitTransactionsResponse
+    differs: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, create_account: _Optional[_Union[_bank_pb2.CreateAccountResponse, _Mapping]] = ..., submit_transfers: _Optional[_Union[SubmitTransfersResponse, _Mapping]] = ..., submit_transactions: _Optional[_Union[SubmitTransactionsResponse, _Mapping]] = ..., differs: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class GetAccountRequest(_message.Message):
     __slots__ = ("account", "read")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]

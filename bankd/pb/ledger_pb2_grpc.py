@@ -84,6 +84,11 @@ class LedgerServiceStub(object):
                 request_serializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.SerializeToString,
                 response_deserializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.FromString,
                 _registered_method=True)
+        self.DryRun = channel.unary_unary(
+                '/bank.v1.LedgerService/DryRun',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.DryRunRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.DryRunResponse.FromString,
+                _registered_method=True)
 
 
 class LedgerServiceServicer(object):
@@ -162,6 +167,13 @@ class LedgerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DryRun(self, request, context):
+        """What some writes would answer. The ledger's rules decide them on a copy: nothing is logged, and no id is used up.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LedgerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -214,6 +226,11 @@ def add_LedgerServiceServicer_to_server(servicer, server):
                     servicer.SumBalances,
                     request_deserializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.FromString,
                     response_serializer=bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.SerializeToString,
+            ),
+            'DryRun': grpc.unary_unary_rpc_method_handler(
+                    servicer.DryRun,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.DryRunRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.DryRunResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -486,6 +503,33 @@ class LedgerService(object):
             '/bank.v1.LedgerService/SumBalances',
             bankd_dot_pb_dot_ledger__pb2.SumBalancesRequest.SerializeToString,
             bankd_dot_pb_dot_ledger__pb2.SumBalancesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DryRun(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/DryRun',
+            bankd_dot_pb_dot_ledger__pb2.DryRunRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.DryRunResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -24,6 +24,7 @@ class Method(IntEnum):
     GET_TRANSACTION = 11
     LIST_CURRENCIES = 12
     SUM_BALANCES = 13
+    DRY_RUN = 14
 
     # bankd.cluster.v1.ClusterService
     GET_NODE_STATUS = 16
@@ -43,4 +44,5 @@ class Method(IntEnum):
 METHODS: Final = frozenset(map(int, Method))  # a frame may have any other number, too
 WRITES: Final = frozenset({Method.CREATE_ACCOUNT, Method.TRANSFER, Method.SUBMIT_TRANSFERS, Method.SUBMIT_TRANSACTIONS})
 
+DRY_RUN: Final = Method.DRY_RUN  # every read is compared with it
 RAFT: Final = Method.RAFT  # of every message between nodes: a global is faster than a member of an enum

@@ -18,7 +18,8 @@ import attrs
 from bankd.core.columns import OPTIONAL, REQUIRED, STORED
 from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.core.labels import pack_labels
-from bankd.core.ledger.commands import Command
+from bankd.core.ledger import excerpt
+from bankd.core.ledger.commands import Command, Unreadable
 from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
 from bankd.core.ledger.queries import (
     GetAccount,
@@ -44,7 +45,7 @@ from bankd.core.ledger.validation import (
 )
 from bankd.core.versions import NEWEST_VERSIONS, TRANSACTIONS_SINCE, Versions
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.pb import bank_pb2, cluster_pb2, entry_pb2, ledger_pb2
+from bankd.pb import bank_pb2, cluster_pb2, dry_run_pb2, entry_pb2, ledger_pb2
 from bankd.status import Newcomer
 from bankd.types import (
     BATCH_LEGS_MAX,
@@ -69,6 +70,7 @@ from bankd.types import (
     frozen,
 )
 from bankd.wire import commands
+from bankd.wire.dry_run import decode_dry_run
 from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
@@ -189,6 +191,8 @@ def decode_request(
             return _with_origin(write, body, origin, versions) if origin and isinstance(write, Write) else write
         if (read := _READERS.get(method)) is not None:
             return read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
+        if method == Method.DRY_RUN and versions.newest >= TRANSACTIONS_SINCE:
+            return _dry_run(versions, body)
         return _method_unknown(method)
     except ProtocolError as error:
         return Refusal(Code.INVALID_ARGUMENT, "REQUEST_MALFORMED", str(error))
@@ -272,6 +276,22 @@ def _submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
         return refusal
     command = decode_transactions(request)
     return validate_transactions(command) or Write(Method.SUBMIT_TRANSACTIONS, command, raw)
+
+
+def _dry_run(versions: Versions, body: bytes) -> Read | Refusal:
+    def read_call(method: Method, call: bytes) -> excerpt.Write | Refusal:
+        if isinstance(write := _WRITE_READERS[method](versions, call), Refusal):
+            return write
+        assert not isinstance(write.command, Unreadable), "a write that is not refused has a command"
+        return write.command
+
+    if _has_more_controls(body, _LEG_CONTROLS_MAX):
+        return _too_many_controls(BATCH_LEGS_MAX, "legs")
+    request = parse(dry_run_pb2.Request, body)
+    query, mode = decode_dry_run(request, read_call), decode_read_mode(request.read)
+    if request.at_index and not isinstance(mode, Linearizable):  # as for a list of accounts
+        mode = AtLeast(LogIndex(request.at_index))
+    return query if isinstance(query, Refusal) else Read(query, LINEARIZABLE if isinstance(mode, Bounded) else mode)
 
 
 def _has_more_controls(body: bytes, controls_max: int) -> bool:

@@ -32,6 +32,8 @@ from bankd.core.ledger.queries import (
     ChangePosition,
     ChangesPage,
     CurrenciesFound,
+    DryRun,
+    DryRunDone,
     GetAccount,
     GetBalance,
     GetTransaction,
@@ -72,6 +74,7 @@ from bankd.types import (
     Reason,
     TransferStatus,
 )
+from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
 from bankd.wire.requests import Read, Request, Write
@@ -134,6 +137,8 @@ def encode_response(
             ).SerializeToString()
         case SumsFound():
             return _sums(result)
+        case DryRunDone():
+            return _dry_run(request, result)
         case AccountCreated():
             return _account_created(result)
         case TransferFound(record=transfer):
@@ -183,6 +188,17 @@ def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
     if age_ms:
         response.age_ms = age_ms
     return response.SerializeToString()
+
+
+def _dry_run(request: Request, done: DryRunDone) -> bytes:
+    def write_answer(outcome: Outcome) -> bytes:
+        answer = encode_response(Method.DRY_RUN, request, outcome)
+        assert isinstance(answer, bytes), f"a valid command was answered with {answer}"
+        return answer
+
+    assert isinstance(request, Read), f"{request} is no read"
+    assert isinstance(request.query, DryRun), f"{request} asks for no dry run"
+    return encode_dry_run(request.query, done, write_answer)
 
 
 def _sums(found: SumsFound) -> bytes:

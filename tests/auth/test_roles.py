@@ -15,7 +15,7 @@ MAY = {
     "CREATE_ACCOUNT": "tma", "GET_BALANCE": "rtmoa", "TRANSFER": "tma", "GET_TRANSFER_STATUS": "rtmoa",
     "SUBMIT_TRANSFERS": "tma", "GET_ACCOUNT": "rtmoa", "LIST_ACCOUNTS": "rtmoa", "LIST_TRANSFERS": "rtmoa",
     "LIST_CHANGES": "rtmoa", "GET_NODE_STATUS": "rtmoa", "SUBMIT_TRANSACTIONS": "tma", "GET_TRANSACTION": "rtmoa",
-    "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa",
+    "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa", "DRY_RUN": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
     "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa",
 }  # fmt: skip

@@ -12,12 +12,12 @@ contains, and nothing is raised.
 | `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
 | `openings` | decides requests to open an account |
 | `state/` | accounts, their settings, currencies, and the rows of the history with their indexes |
-| `reads/` | pages of the history, of changes and of past accounts, and sums |
+| `reads/` | pages of the history, of changes and of past accounts, sums, and dry runs |
 | `filed` | rows and requests that have left the memory for history files |
 | `digest` | the state digest |
 | `frozen` | the state at one log index in blocks, for snapshots |
 | `restore`, `block_validation` | make a ledger from these blocks |
-| `partial_ledger` | make one that decides certain transfers as this one would |
+| `excerpt`, `partial_ledger` | the part that certain commands need, and a small ledger that decides them with it |
 
 The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then
 `forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
@@ -49,6 +49,7 @@ from bankd.core.ledger.filed import BalancesWanted, Filed, PageRead, PageWanted,
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.leg_validation import transactions_well_formed
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.partial_ledger import State
 from bankd.core.ledger.queries import (
     AccountFound,
     Answer,
@@ -56,6 +57,8 @@ from bankd.core.ledger.queries import (
     ChangePosition,
     ChangesPage,
     CurrenciesFound,
+    DryRun,
+    DryRunDone,
     GetAccount,
     GetBalance,
     GetTransaction,
@@ -74,6 +77,7 @@ from bankd.core.ledger.queries import (
     TransfersPage,
 )
 from bankd.core.ledger.reads.changes import Changes
+from bankd.core.ledger.reads.dry_runs import DryRuns
 from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.reads.past_accounts import PastAccounts, filed_accounts
@@ -120,6 +124,12 @@ class Ledger:
     )
     legs_applied: int = attrs.field(init=False, default=0)  # by this object, retries included; no part of the state
     _sums: Sums = attrs.field(init=False, default=attrs.Factory(lambda own: Sums(own._accounts), takes_self=True))
+    _dry_runs: DryRuns = attrs.field(
+        init=False,
+        default=attrs.Factory(
+            lambda own: DryRuns(State(own._accounts, own._transfers, own._openings), Ledger), takes_self=True
+        ),
+    )
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
 
     @property
@@ -267,6 +277,8 @@ class Ledger:
             return self._history.prepare(query)
         if isinstance(query, ListAccounts):
             return self._past_accounts.prepare(query) if query.at_index else self._accounts.prepare_page()
+        if isinstance(query, DryRun):
+            return self._step_dry_run(query) is not None
         return not isinstance(query, SumBalances) or self._sums.prepare(query, self.applied_index)
 
     def read(self, query: Query) -> Answer | Wanted:
@@ -285,6 +297,10 @@ class Ledger:
                 return CurrenciesFound(self._accounts.currencies.by_number)
             case SumBalances():
                 return self._sums.take(query, self.applied_index)
+            case DryRun():
+                while (result := self._step_dry_run(query)) is None:
+                    pass
+                return result
             case GetAccount(account):
                 record = self._accounts.find(account)
                 return NotFound() if record is None else AccountFound(record)
@@ -294,6 +310,9 @@ class Ledger:
                 return self._read_page(query)
             case _:
                 assert_never(query)
+
+    def _step_dry_run(self, query: DryRun) -> DryRunDone | RowsWanted | None:
+        return self._dry_runs.step(query, self.applied_index, self.last_time_ns, self._supplied)
 
     def _read_row(self, tx_id: TxId) -> TransferFound | NotFound | RowsWanted:
         if (wanted := self._unread_by_read((tx_id,))) is not None:

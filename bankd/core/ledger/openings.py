@@ -103,7 +103,8 @@ class Openings:
         if is_last:
             self._row_by_id = dict(self._row_by_id)  # deleting gives no memory back
 
-    def _find(self, request_id: TxId) -> RecordedRequest | None:
+    def find(self, request_id: TxId) -> RecordedRequest | None:
+        """Return the request with this id, if it is in memory."""
         row = self._row_by_id.get(request_id)
         if row is None:
             return None
@@ -113,7 +114,7 @@ class Openings:
     def _recorded_answer(
         self, command: CreateAccount, filed: Mapping[str, RecordedRequest]
     ) -> AccountCreated | RequestConflict | None:
-        first = None if command.request_id is None else self._find(command.request_id) or filed.get(command.request_id)
+        first = None if command.request_id is None else self.find(command.request_id) or filed.get(command.request_id)
         if first is None:
             return None
         same = {

@@ -1,64 +1,175 @@
-"""Make a small ledger that decides certain transfers as the whole one would.
+"""Decide commands on a small ledger that has only an excerpt of the whole one.
 
-The outcome of a transfer depends on its two accounts, on what is recorded under its id, and on the transfer that it
-reverses. So a ledger with only these applies the same rules to the same values, and no rule is written twice.
+It runs the same appliers on the same values, so no rule is written twice. The recorded rows of the excerpt reach it as
+rows of history files do: as rows that were read back, which need no place in its columns.
+
+The work is done in steps of a few milliseconds. A node does other things between them, and a client takes them all at
+once (`finish`).
 """
 
-from array import array
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import Any, Final, Protocol, TypeVar
 
-from bankd.core.columns import by_row, to_columns
-from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.digest import EMPTY_DIGEST
-from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state.accounts import OPENING_NUMBER
-from bankd.core.ledger.state.blocks import AccountRows, EntryRows, StateHead, TransferRows
-from bankd.core.ledger.state.transfers import WITH_AVAILABLE
-from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus
+import attrs
+
+from bankd.core.ledger.commands import Command, Outcome, TransactionsDone, TransfersDone
+from bankd.core.ledger.excerpt import AccountCopy, Excerpt, Names, Opening, RecordedRow, Write, slices, weight
+from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowsWanted
+from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.read_back import ReadBack
+from bankd.core.ledger.state.transfer_index import TransferIndex
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, Transfers
+from bankd.types import OPENING_ACCOUNT, AccountId, LogIndex, TimeNs, TxId
+
+T = TypeVar("T")
+Steps = Generator[None, Any, T]  # it yields after each step
+
+STEP_ROWS: Final = 256  # that are copied or decided in one step: 1 to 5 ms
+STEP_ACCOUNTS: Final = 2048
+
+_OTHER_ACCOUNT: Final = AccountId("@other")  # stands for the accounts of recorded rows that no command names
 
 
-def make_partial_ledger(
-    index: LogIndex, time_ns: TimeNs, balances: Mapping[AccountId, int], recorded: Iterable[TransferRecord]
-) -> Ledger:
-    """Return a ledger as of this log index and time.
+class Applier(Protocol):
+    """What is needed of a `Ledger`, whose module imports this one."""
 
-    `balances` has the accounts that exist, as far as they matter. `recorded` has the transfers that matter, and for
-    each reversal the transfer that it reversed.
+    applied_index: LogIndex
+
+    def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted: ...
+
+
+MakeLedger = Callable[..., Applier]  # the class `Ledger`
+
+
+@attrs.frozen(eq=False)
+class State:
+    """The state of a ledger, whole or partial, from which excerpts are copied."""
+
+    accounts: Accounts
+    transfers: Transfers
+    openings: Openings
+
+    def copy_accounts(self, numbers: Iterable[int], gains: Mapping[int, int]) -> dict[AccountId, AccountCopy]:
+        """Copy the accounts with these numbers. `gains` has what to add to the balances of some."""
+        ids, balances, settings = self.accounts.ids, self.accounts.balances, self.accounts.settings
+        codes = ["", *[currency.code for currency in self.accounts.currencies.by_number[1:]]]
+        currencies, bounds, labels = settings.currencies, settings.bounds, settings.labels
+        return {
+            ids[at]: (balances[at] + gains.get(at, 0), codes[currencies[at]], bounds[at], labels[at]) for at in numbers
+        }
+
+    def numbers(self, accounts: Iterable[AccountId]) -> list[int]:
+        """Return the numbers of those of the accounts that exist."""
+        return [number for number in map(self.accounts.numbers.get, accounts) if number is not None]
+
+    def copy_rows(self, ids: Iterable[TxId], filed: ReadBack, end: int) -> Iterator[tuple[TxId, RecordedRow]]:
+        """Yield the rows with these ids that are before row `end`. `filed` has those that history files have."""
+        transfers = self.transfers
+        for tx_id in ids:
+            if (row := filed.by_id.get(tx_id)) is not None:
+                record = transfers.complete(filed.rows[row])
+            elif (row := transfers.index.find(tx_id)) is not None and row < end:
+                record = transfers.record_at(row)
+            else:
+                continue
+            yield tx_id, RecordedRow(record, *transfers.returned(tx_id, filed, end))
+
+    def copy_requests(self, ids: Iterable[TxId], filed: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
+        """Yield the requests with these ids that were recorded up to this log index."""
+        for request_id in ids:
+            found = self.openings.find(request_id) or filed.requests.get(request_id)
+            if found is not None and found.index <= until_index:
+                yield request_id, (found.account, found.initial_balance, found.answer, found.index)
+
+
+def decide(
+    make_ledger: MakeLedger, excerpt: Excerpt, index: LogIndex, time_ns: TimeNs, commands: Sequence[Write], keep: Names
+) -> Steps[tuple[list[Outcome], Excerpt]]:
+    """Decide valid commands as if they were the entry after `index`, in a ledger that has nothing but the excerpt.
+
+    Return their outcomes, and what the ledger then has under the names in `keep`.
     """
-    records = sorted(recorded, key=lambda record: (record.index, bool(record.reverses)))
-    parties = [id_ for record in records for id_ in (record.source, record.target) if id_ not in record.missing]
-    held = {**dict.fromkeys(parties, 0), **balances}
-    runs = [row for row, one in enumerate(records) if not row or records[row - 1].index != one.index]
-    builder = LedgerBuilder()
-    builder.add(StateHead(index, time_ns, EMPTY_DIGEST, -sum(held.values()), len(held), 0, len(runs), len(records)))
-    if held:
-        amounts = list(held.values())
-        builder.add(
-            AccountRows(
-                list(held), amounts, array("q", amounts), array("Q", [1] * len(held)), array("Q", bytes(8 * len(held)))
-            )
-        )
-    if records:
-        firsts = [records[row] for row in runs]
-        indexes, times = [one.index for one in firsts], [one.time_ns for one in firsts]
-        builder.add(EntryRows(array("Q", runs), array("Q", indexes), array("Q", times)))
-        builder.add(_transfer_rows(records, {id_: number for number, id_ in enumerate(held, OPENING_NUMBER + 1)}))
-    return builder.finish()
+    state = yield from _restore(excerpt)
+    ledger = make_ledger(accounts=state.accounts, transfers=state.transfers, openings=state.openings)
+    outcomes: list[Outcome] = []
+    work = 0
+    for command in commands:
+        parts: list[Outcome] = []
+        for part in slices(command, STEP_ROWS):
+            ledger.applied_index = index
+            decided = ledger.apply(LogIndex(index + 1), time_ns, [part])
+            assert isinstance(decided, list), "a partial ledger has no history files"
+            parts += decided
+            if (work := work + weight(part)) >= STEP_ROWS:
+                work = 0
+                yield
+        outcomes.append(_join(parts))
+    filed = state.transfers.read_back
+    kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), {}))
+    kept.requests.update(state.copy_requests(keep.requests, filed, index + 1))
+    for ids in cut(keep.rows, STEP_ROWS):
+        kept.rows.update(state.copy_rows(ids, filed, len(state.transfers)))
+        yield
+    return outcomes, kept
 
 
-def _transfer_rows(records: list[TransferRecord], numbers: Mapping[AccountId, int]) -> TransferRows:
-    def number_of(record: TransferRecord, account: AccountId) -> int:
-        return OPENING_NUMBER if account in record.missing else numbers[account]
+def finish(steps: Steps[T]) -> T:
+    """Take all steps, and return the result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
 
-    refused = TransferStatus.COMMITTED_INVALID_ACCOUNT
-    return TransferRows(
-        ids=[record.tx_id for record in records],
-        sources=array("I", [number_of(record, record.source) for record in records]),
-        targets=array("I", [number_of(record, record.target) for record in records]),
-        amounts=array("q", [record.amount for record in records]),
-        statuses=bytes([record.status for record in records]),
-        available=array("q", [record.available or 0 for record in records if record.status in WITH_AVAILABLE]),
-        unknown_pairs=[(record.source, record.target) for record in records if record.status is refused],
-        optional=by_row(to_columns([record.optional for record in records])),
+
+def cut(items: Iterable[T], size: int) -> Iterator[list[T]]:
+    left = iter(items)
+    while some := list(islice(left, size)):
+        yield some
+
+
+def _restore(excerpt: Excerpt) -> Steps[State]:
+    accounts = Accounts()
+    accounts.currencies.replace(excerpt.currencies)
+    accounts.open(_OTHER_ACCOUNT, 0, LogIndex(0), TimeNs(0))
+    for some in cut(excerpt.accounts.items(), STEP_ACCOUNTS):
+        for account, (balance, code, bounds, labels) in some:
+            if account == OPENING_ACCOUNT:
+                accounts.balances[OPENING_NUMBER] = balance
+            else:
+                accounts.open(account, 0, LogIndex(0), TimeNs(0), accounts.currencies.numbers[code], bounds, labels)
+                accounts.balances[-1] = balance
+        yield
+    number_of, other = accounts.numbers.get, accounts.numbers[_OTHER_ACCOUNT]
+    rows: list[FiledTransfer] = []
+    for records in cut([row.record for row in excerpt.rows.values()], STEP_ACCOUNTS):
+        for record in records:
+            names = (record.source, record.target)
+            source, target = [
+                NO_ACCOUNT if not id_ or id_ in record.missing else number_of(id_, other) for id_ in names
+            ]
+            rows.append(FiledTransfer(source, target, record))
+        yield
+    transfers = Transfers(accounts)
+    transfers.index = TransferIndex(len(rows))
+    transfers.read_back = ReadBack(
+        dict(enumerate(rows)),
+        {tx_id: (row.returned, row.reversals) for tx_id, row in excerpt.rows.items() if row.reversals},
+        {request_id: RecordedRequest(*fields) for request_id, fields in excerpt.requests.items()},
     )
+    return State(accounts, transfers, Openings(accounts))
+
+
+def _join(parts: Sequence[Any]) -> Outcome:
+    """Return the outcome of a command, given those of its slices."""
+    first: Outcome = parts[0]
+    if len(parts) == 1:
+        return first
+    currencies = tuple({one.code: one for part in parts for one in part.currencies}.values())
+    if not isinstance(first, TransfersDone):
+        return TransactionsDone(list(chain.from_iterable([part.outcomes for part in parts])), currencies)
+    details = {at * STEP_ROWS + row: one for at, part in enumerate(parts) for row, one in part.details.items()}
+    return TransfersDone(first.index, first.time_ns, b"".join([part.outcomes for part in parts]), details, currencies)

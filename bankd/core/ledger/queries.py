@@ -3,9 +3,13 @@
 The replica decides how fresh the state must be, and when a query may run.
 """
 
+from collections.abc import Sequence
+from typing import Any
+
 import attrs
 
-from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, Outcome, TransferRecord
+from bankd.core.ledger.excerpt import Excerpt, Names, Write
 from bankd.types import DEFAULT_CURRENCY, AccountId, Currency, LegKind, LogIndex, TxId, frozen
 
 
@@ -36,6 +40,18 @@ class SumBalances:
     prefix: str = ""
     labels: str = ""
     system: bool = False
+
+
+@attrs.frozen(eq=False)  # as for sums
+class DryRun:
+    """What valid commands would answer, one after the other (K37)."""
+
+    commands: Sequence[Write]
+    at_index: LogIndex = LogIndex(0)  # begin with the state right after it, if that is still possible; 0: as it is
+    carried: Excerpt = attrs.Factory(Excerpt)  # what earlier commands of the same run have left
+    keep: Names = attrs.Factory(Names)  # what later ones will need
+    is_denied: bool = False  # the caller may not send one of the commands
+    progress: dict[str, Any] = attrs.field(init=False, factory=dict, repr=False)  # belongs to `reads.dry_runs`
 
 
 @attrs.frozen
@@ -123,6 +139,7 @@ Query = (
     | GetTransaction
     | ListCurrencies
     | SumBalances
+    | DryRun
     | GetAccount
     | ListAccounts
     | ListTransfers
@@ -164,6 +181,15 @@ class SumsFound:
 
     sums: tuple[BalanceSum, ...]
     index: LogIndex
+
+
+@attrs.frozen
+class DryRunDone:
+    """The outcome of each command if it followed the entry at `index`, and what they left under the names to keep."""
+
+    index: LogIndex
+    outcomes: Sequence[Outcome]
+    kept: Excerpt
 
 
 @attrs.frozen
@@ -228,6 +254,7 @@ Answer = (
     | TransactionFound
     | CurrenciesFound
     | SumsFound
+    | DryRunDone
     | AccountFound
     | AccountsPage
     | TransfersPage

@@ -499,7 +499,11 @@ class Replica:
             if isinstance(call, DigestCall):
                 result = self._applier.report_digest(call.index)
             elif isinstance(call, FiledRead):
-                result = self._reads.answer_filed(call, self.ledger, self._now_ns)
+                if (filed := self._reads.answer_filed(call, self.ledger, self._now_ns)) is None:
+                    unprepared.append(call.call)
+                    self._answer_ns_left -= costs.PREPARE_NS
+                    continue
+                result = filed
             elif type(call.query) in kinds:
                 unprepared.append(call)
                 continue

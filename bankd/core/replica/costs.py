@@ -10,7 +10,7 @@ Limits: one entry, one page and one digest report are never split. The largest e
 
 from typing import Final
 
-from bankd.core.ledger.queries import AccountsPage, ChangesPage, SumsFound, TransactionFound, TransfersPage
+from bankd.core.ledger.queries import AccountsPage, ChangesPage, DryRunDone, SumsFound, TransactionFound, TransfersPage
 from bankd.core.ledger.state.sorted_ids import RUN_IDS_MAX
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.status import DigestReport
@@ -53,4 +53,6 @@ def answering_ns(result: Result, account_count: int) -> int:
         return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
     if isinstance(page, TransactionFound):
         return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
+    if isinstance(page, DryRunDone):
+        return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.outcomes) + len(page.kept.accounts) + len(page.kept.rows))
     return READ_NS + (PREPARE_NS if isinstance(page, SumsFound) else 0)  # the last step of a sum comes with its answer

@@ -213,14 +213,14 @@ class Reads:
         self.count -= len(calls)
         return calls
 
-    def answer_filed(self, read: FiledRead, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead:
-        """Answer a read for which the driver has read history files."""
+    def answer_filed(self, read: FiledRead, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead | None:
+        """Answer a read for which the driver has read history files. Return None if it must be prepared further."""
         if not isinstance(read.wanted, RowsWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
         assert isinstance(read.result, RowsRead), f"{read.result} has no rows"
         ledger.supply(read.result)
-        return self.answer(read.call, ledger, now_ns)
+        return self.answer(read.call, ledger, now_ns) if ledger.prepare(read.call.query) else None
 
     def answer(self, call: ReadCall, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead:
         """Answer a read from the state of this ledger, or return what it needs from history files."""

@@ -1,14 +1,20 @@
 """Check a write against its caller's rights, and make the origin that goes with it (wire/origins.py).
 
 The write of a teller or manager must be decoded for that. That of an admin is not, so a follower forwards it unread.
+The calls in a dry run are checked by the same rules, but only to say what would happen.
 """
 
+import attrs
+
 from bankd.auth.roles import WITH_ACCOUNTS, Rights, check_call, unforced_accounts
+from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.queries import DryRun
 from bankd.core.versions import Versions
 from bankd.errors import Refusal
+from bankd.wire.dry_run import METHODS
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.origins import encode_origin, origin_of
-from bankd.wire.requests import Request, Write, decode_request, too_large
+from bankd.wire.requests import Read, Request, Write, decode_request, too_large
 
 
 def authorize_write(
@@ -27,6 +33,22 @@ def authorize_write(
         origin = encode_origin(rights.caller, unforced)
         return _check_size(len(body) + len(origin)), origin  # the request must be decoded again, with this origin
     return request, origin
+
+
+def with_rights(request: Request, rights: Rights | None) -> Request:
+    """Return a dry run with what follows from its caller's rights: a denial, and the accounts that it cannot force."""
+    assert isinstance(request, Read), f"{request} is no read"
+    query = request.query
+    assert isinstance(query, DryRun), f"{query} is no dry run"
+    if rights is None or any(check_call(rights, METHODS[type(one)], one) for one in query.commands):
+        return attrs.evolve(request, query=attrs.evolve(query, is_denied=True))
+    commands = [
+        attrs.evolve(one, unforced=frozenset(unforced_accounts(rights, one)))
+        if isinstance(one, SubmitTransactions)
+        else one
+        for one in query.commands
+    ]
+    return attrs.evolve(request, query=attrs.evolve(query, commands=commands))
 
 
 def _check_size(size_bytes: int) -> Refusal | None:

@@ -8,7 +8,9 @@ import trio
 
 from bankd.auth.roles import check_call
 from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.excerpt import weight
 from bankd.core.ledger.queries import (
+    DryRun,
     GetTransaction,
     ListAccounts,
     ListChanges,
@@ -81,6 +83,8 @@ def answer_bytes(request: Request) -> int:
     if not isinstance(request, Read):
         return ANSWER_BYTES + PART_BYTES_MAX if isinstance(request, ReadSnapshot) else ANSWER_BYTES
     query = request.query
+    if isinstance(query, DryRun):
+        return ANSWER_BYTES + OUTCOME_BYTES * sum(map(weight, query.commands)) + ACCOUNT_BYTES * len(query.keep)
     if not isinstance(query, (ListAccounts, ListTransfers, ListChanges)):
         return _UNPAGED_BYTES.get(type(query), ANSWER_BYTES)
     # A watch mostly gets a single change, much later. It must not keep the connection from taking other calls.

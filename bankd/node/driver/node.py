@@ -66,9 +66,9 @@ from bankd.snapshot.start import Opened, ping_interval_s, ping_interval_ticks
 from bankd.status import MeshStatus, NodeStatus, SecurityStatus, SnapshotPart
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import is_on
-from bankd.types import NodeId, Report
+from bankd.types import DRY_RUNS_MAX, NodeId, Report
 from bankd.wire.hello import Feature, Hello, PeerRole, features_of
-from bankd.wire.methods import WRITES
+from bankd.wire.methods import DRY_RUN, WRITES
 from bankd.wire.requests import Read, ReadSnapshot
 
 if TYPE_CHECKING:
@@ -120,6 +120,7 @@ class Node:
 
     def _init_calls(self, limits: LimitsSection) -> None:
         self._write_places, self._read_places = Places(limits.max_in_flight), Places(limits.max_in_flight)
+        self._dry_run_places = Places(DRY_RUNS_MAX)
         self.rates = Rates(limits.max_rate)
         self._change_waits = ChangeWaits()
         self.calls_under_way = 0
@@ -183,7 +184,9 @@ class Node:
 
     def places_for(self, method: int) -> Places:
         """Return the places for calls that this node answers itself. Writes take none from reads (K13)."""
-        return self._write_places if method in WRITES else self._read_places
+        if method in WRITES:
+            return self._write_places
+        return self._dry_run_places if method == DRY_RUN else self._read_places
 
     def submit(self, messages: list[Event], calls: Sequence[Call]) -> None:
         """Submit messages of peers, calls, or both to the loop. The list `messages` is changed."""

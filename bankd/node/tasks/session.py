@@ -22,14 +22,14 @@ from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail, Note
-from bankd.node.admission.writes import authorize_write
+from bankd.node.admission.writes import authorize_write, with_rights
 from bankd.node.driver.calls import PendingCall, answer_bytes
 from bankd.node.driver.node import SHUTTING_DOWN, Node
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.replies import Replies
 from bankd.types import NodeId, frozen
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
-from bankd.wire.methods import WRITES
+from bankd.wire.methods import DRY_RUN, WRITES
 from bankd.wire.origins import join_checked
 from bankd.wire.requests import (
     ChangeMembers,
@@ -162,6 +162,8 @@ class Session:
         places.take(replies.caller)
         # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
         rights = None if method in LEADER_ONLY else self._rights
+        if rights is not None and method == DRY_RUN:
+            request = with_rights(request, rights())
         return PendingCall(replies, call.call_id, method, request, room, note, rights)
 
     def _submit(self, call: PendingCall, deadline_ns: int) -> None:

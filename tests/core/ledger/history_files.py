@@ -19,7 +19,7 @@ from bankd.core.ledger.filed import (
 )
 from bankd.core.ledger.reads import history
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
-from bankd.types import TransferStatus
+from bankd.types import Reason, TransferStatus
 
 OK = TransferStatus.COMMITTED_OK
 
@@ -148,7 +148,8 @@ def filed_transfer(rows, entries):
         source=source,
         target=target,
         amount=rows.amounts[0],
-        status=TransferStatus(rows.statuses[0]),
+        status=Reason(rows.statuses[0]).status,
+        reason=Reason(rows.statuses[0]),
         index=entries.indexes[0],
         time_ns=entries.times[0],
         available=rows.available[0] if rows.statuses[0] in WITH_AVAILABLE else None,

@@ -1,58 +1,285 @@
-"""A ledger with only what certain transfers need decides them as the whole one does."""
+"""A dry run answers as the real calls do, however it is cut into requests and steps, and changes nothing (K37)."""
 
-from hypothesis import given, settings
-from hypothesis import strategies as st
+import gc
+import weakref
+from random import Random
 
-from bankd.core.ledger.commands import TransfersDone
-from bankd.core.ledger.partial_ledger import make_partial_ledger
-from bankd.core.ledger.queries import GetBalance, GetTransfer, NotFound
-from tests.core.ledger.bank import Bank, batch, create
+import attrs
+import pytest
 
-ACCOUNTS = ("a", "b", "c", "late", "nobody")
-IDS = [f"t{number}" for number in range(12)]
-
-pairs = st.permutations(ACCOUNTS).map(lambda drawn: drawn[:2])
-rows = st.builds(
-    lambda tx_id, pair, amount, memo, reverses: (tx_id, *pair, amount, memo, "", reverses),
-    st.sampled_from(IDS),
-    pairs,
-    st.integers(1, 60),
-    st.sampled_from(["", "", "rent"]),
-    st.sampled_from(["", "", "", *IDS]),
+from bankd.client.core import dry_run as requests
+from bankd.client.core.pending import Call
+from bankd.core.labels import pack_labels
+from bankd.core.ledger import partial_ledger
+from bankd.core.ledger.commands import (
+    CreateAccount,
+    Leg,
+    RequestConflict,
+    SubmitTransactions,
+    SubmitTransfers,
+    Transaction,
+    Unreadable,
 )
-batches = st.lists(rows, min_size=1, max_size=9)
+from bankd.core.ledger.excerpt import Names
+from bankd.core.ledger.queries import DryRun
+from bankd.core.ledger.reads import dry_runs
+from bankd.core.ledger.state import transfers
+from bankd.errors import IdConflict, Refusal
+from bankd.pb import dry_run_pb2
+from bankd.types import LINEARIZABLE, NO_FLOOR, LegKind
+from bankd.wire import client_codec
+from bankd.wire.dry_run import METHODS
+from bankd.wire.methods import Method
+from bankd.wire.requests import decode_request
+from bankd.wire.responses import encode_response
+from bankd.wire.transactions import transactions_request
+from tests.core.ledger.bank import Bank, batch, create
+from tests.core.ledger.history_files import FiledLedger
+
+ACCOUNTS = ("a", "b", "c", "d", "e")
 
 
-def related(ledger, tx_ids):
-    """The transfers with these ids, and all that reverse each other among them."""
-    found, left = {}, list(tx_ids)
-    while left:
-        tx_id = left.pop()
-        answer = NotFound() if tx_id in found or not tx_id else ledger.read(GetTransfer(tx_id))
-        if not isinstance(answer, NotFound):
-            found[tx_id] = answer.record
-            left += [answer.record.reverses, *answer.record.reversals]
-    return found.values()
+@pytest.fixture(autouse=True)
+def small(monkeypatch):
+    """Limits that a few transfers reach."""
+    monkeypatch.setattr(partial_ledger, "STEP_ROWS", 2)
+    monkeypatch.setattr(dry_runs, "STEP_ROWS", 2)
+    monkeypatch.setattr(requests, "LEGS_MAX", 6)
+    monkeypatch.setattr(transfers, "REVERSALS_MAX", 2)
 
 
-@settings(deadline=None, max_examples=80)
-@given(history=st.lists(batches, max_size=5), asked=batches)
-def test_the_outcomes_are_those_of_the_whole_ledger(history, asked):
-    """Repeats, conflicts, refusals, reversals, and rows that depend on earlier ones of the same batch."""
-    bank = Bank()
-    bank.apply(create("a", 100), create("b", 20), create("c"))
-    for number, drawn in enumerate(history):
-        if number == 2:
-            bank.create("late", 5)
-        bank.submit(*drawn)
-    ledger = bank.ledger
-    named = {name for row in asked for name in row[1:3]}
-    balances = {
-        name: found.balance for name in named if not isinstance(found := ledger.read(GetBalance(name)), NotFound)
-    }
-    recorded = related(ledger, [row[0] for row in asked] + [row[6] for row in asked])
-    small = make_partial_ledger(ledger.applied_index, ledger.last_time_ns, balances, recorded)
-    [expected] = bank.apply(batch(*asked))
-    [found] = small.apply(small.applied_index + 1, ledger.last_time_ns, [batch(*asked)])
-    assert isinstance(found, TransfersDone)
-    assert found == expected
+@attrs.define
+class Traffic:
+    """Commands of every kind, with repeats, conflicts, refusals and reversals."""
+
+    random: Random
+    updates: bool = True
+    commands: list = attrs.field(factory=list)
+    paid: list = attrs.field(factory=list)  # the id, the source and the target of transfers
+
+    def command(self):
+        random = self.random
+        if self.commands and random.random() < 0.15:
+            return random.choice(self.commands)
+        kind = random.choice([self._opening, self._batch, self._batch, self._transactions, self._transactions])
+        self.commands.append(kind())
+        return self.commands[-1]
+
+    def _id(self):
+        return f"t{self.random.randrange(150)}" + self.random.choice(["", "", "", "", "", "", "", "#1"])
+
+    def _opening(self):
+        balance = self.random.choice([0, 50, 2**62])
+        return create(self.random.choice(ACCOUNTS), balance, f"r{self.random.randrange(20)}")
+
+    def _transfer(self, tx_id):
+        (source, target), reverses = self.random.sample(ACCOUNTS, 2), ""
+        if self.paid and self.random.random() < 0.4:
+            reverses, target, source = self.random.choice(self.paid[-8:])
+        else:
+            self.paid.append((tx_id, source, target))
+        return tx_id, source, target, self.random.randint(1, 12 if reverses else 40), "", "", reverses
+
+    def _batch(self):
+        return batch(*[self._transfer(self._id()) for _ in range(self.random.randint(1, 5))])
+
+    def _transactions(self):
+        sizes = [(self._id(), self.random.randint(1, 3)) for _ in range(2)]
+        ids = [(tx_id, [f"{tx_id}#{leg + 1}" for leg in range(size)] if size > 1 else [tx_id]) for tx_id, size in sizes]
+        return SubmitTransactions([Transaction(tx_id, list(map(self._leg, own))) for tx_id, own in ids])
+
+    def _leg(self, tx_id):
+        random = self.random
+        account, currency = random.choice(ACCOUNTS), random.choice([{}, {}, {}, {"currency": "EUR"}])
+        if random.random() < 0.6:
+            _, source, target, amount, _, _, reverses = self._transfer(tx_id)
+            flags = {"reverses": reverses} if reverses else random.choice([{}, {}, {"up_to": True}, {"force": True}])
+            return Leg(LegKind.TRANSFER, source, target, amount, flags | currency)
+        labels = pack_labels({f"key{random.randrange(3)}": "x" * 200})
+        settings = random.choice(
+            [{"floor": NO_FLOOR}, {"floor": -20}, {"ceiling": 60}, {"account_labels": labels}]
+            + [{"state": state} for state in ("open", "open", "no-debits", "closed")]
+        )
+        return random.choice(
+            [
+                Leg(LegKind.OPEN, account, values=currency | settings),
+                Leg(LegKind.CHECK, account, values={"available_min": 10}),
+                *[Leg(LegKind.UPDATE, account, values=settings)] * 3 * self.updates,
+                Leg(LegKind.CURRENCY, values={"currency": "EUR", "exponent": 2, **random.choice(DEFAULT_OR_NOT)}),
+            ]
+        )
+
+
+DEFAULT_OR_NOT = ({}, {"is_default": True})
+
+
+def step_of(command):
+    """Its only result is the bytes of its answer."""
+    if isinstance(command, CreateAccount):
+        body = client_codec.encode_create_account(command.account, command.initial_balance, command.request_id)
+    elif isinstance(command, SubmitTransfers):
+        body = client_codec.encode_submit_transfers(*command.columns)
+    else:
+        body = transactions_request(command.transactions).SerializeToString()
+    return requests.Step(command, Call(METHODS[type(command)], body, lambda answer: [answer]))
+
+
+def answer(ledger, body, meanwhile=lambda: None):
+    """Answer as a node does. `meanwhile` happens between any two steps."""
+    request = decode_request(Method.DRY_RUN, body)
+    if isinstance(request, Refusal):
+        return request
+    while not ledger.prepare(request.query):
+        meanwhile()
+    return encode_response(Method.DRY_RUN, request, ledger.read(request.query))
+
+
+def dry_run(ledger, commands, at_index=0, meanwhile=lambda: None):
+    run = requests.DryRunRequests(list(map(step_of, commands)), LINEARIZABLE, at_index)
+    for call in run.calls():
+        call.decode(answer(ledger, call.body, meanwhile))
+    run.results = [RequestConflict(one.differs) if isinstance(one, IdConflict) else one for one in run.results]
+    return run
+
+
+def real_answers(bank, commands):
+    """Apply the commands as the next entry, with the time of the last one, as a dry run does.
+
+    Commands that are applied together would list the currencies that later ones add, so unreadable ones part them.
+    """
+    ledger, parted = bank.ledger, [one for command in commands for one in (command, Unreadable())]
+    outcomes = ledger.apply(ledger.applied_index + 1, ledger.last_time_ns, parted)[::2]
+    return [one if isinstance(one, RequestConflict) else encode_response(0, None, one) for one in outcomes]
+
+
+def banks_after(traffic, entries, *banks):
+    first = [create("a", 100), create("b", 100), create("c", 100)]
+    for commands in [first, *[[traffic.command()] for _ in range(entries)]]:
+        for bank in banks:
+            bank.apply(*commands)
+    return banks
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_the_answers_are_those_of_the_real_calls(seed):
+    traffic = Traffic(Random(seed))
+    [bank] = banks_after(traffic, seed, Bank())
+    commands, digest = [traffic.command() for _ in range(25)], bank.ledger.digest
+    run = dry_run(bank.ledger, commands)
+    assert len(run.indexes) > 5
+    assert (bank.ledger.digest, set(run.indexes)) == (digest, {bank.ledger.applied_index})
+    assert run.results == real_answers(bank, commands)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_rows_in_history_files_count_also_while_more_of_them_leave_the_memory(seed):
+    random = Random(seed)
+    traffic = Traffic(random)
+    plain, filed = banks_after(traffic, 20, Bank(), Bank(FiledLedger()))
+    filed.ledger.file()
+    for _ in range(15):
+        commands = [traffic.command()]
+        assert filed.apply(*commands) == plain.apply(*commands)
+
+    def meanwhile():
+        filed.ledger.forget(random.randrange(2))
+        if not filed.ledger.can_forget and random.random() < 0.1:
+            filed.ledger.file()
+
+    commands, asked = [traffic.command() for _ in range(15)], filed.ledger.files.read
+    filed.ledger.meanwhile = meanwhile
+    assert dry_run(filed.ledger, commands, meanwhile=meanwhile).results == real_answers(plain, commands)
+    assert filed.ledger.files.read > asked
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_all_requests_begin_with_one_state_while_others_write(seed):
+    traffic = Traffic(Random(seed))
+    still, busy = banks_after(traffic, 10, Bank(), Bank())
+    commands, index = [traffic.command() for _ in range(15)], still.ledger.applied_index
+    others = Traffic(Random(-seed), updates=False, paid=traffic.paid)
+
+    def meanwhile():
+        command = others.command()
+        if "CURRENCY" not in repr(command):  # currencies are always the present ones
+            busy.ledger.apply(busy.ledger.applied_index + 1, busy.ledger.last_time_ns, [command])
+
+    run = dry_run(busy.ledger, commands, index, meanwhile)
+    assert busy.ledger.applied_index > index + 10
+    assert (set(run.indexes), run.results) == ({index}, real_answers(still, commands))
+
+
+def freeze_a(bank):
+    bank.apply(SubmitTransactions([Transaction("x", [Leg(LegKind.UPDATE, "a", values={"state": "frozen"})])]))
+
+
+def pay_often(bank):
+    bank.submit(*[(f"x{number}", "b", "a", 1) for number in range(9)])
+
+
+def write_file(bank):
+    bank.submit(*[(f"x{number}", "b", "a", 1) for number in range(8)])
+    bank.ledger.file()
+    bank.ledger.forget()
+
+
+@pytest.mark.parametrize("change", [freeze_a, pay_often, write_file])
+def test_a_state_that_cannot_be_had_any_more_gives_way_to_the_present_one_and_the_index_says_so(change, monkeypatch):
+    monkeypatch.setattr(dry_runs, "UNDONE_ROWS_MAX", 8)
+    [bank] = banks_after(None, 0, Bank(FiledLedger()))
+    change(bank)
+    commands = [batch(("t", "a", "b", 105))]
+    run = dry_run(bank.ledger, commands, at_index=1)
+    assert (run.indexes, run.results) == ([2], real_answers(bank, commands))
+
+
+def test_the_work_of_an_abandoned_call_is_freed_with_its_query():
+    [bank] = banks_after(None, 0, Bank())
+    command = batch(*[(f"t{number}", "a", "b", 1) for number in range(20)])
+    query, watched = DryRun([command]), weakref.ref(command)
+    assert not any(bank.ledger.prepare(query) for _ in range(4))
+    gc.disable()
+    try:
+        del query, command
+        assert watched() is None
+    finally:
+        gc.enable()
+
+
+def request_of(*commands, **fields):
+    calls = [{step.call.method.name.lower(): step.call.body} for step in map(step_of, commands)]
+    return dry_run_pb2.Request(calls=calls, **fields).SerializeToString()
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (lambda: request_of(*[create("a", 0, "r")] * 501), "BATCH_TOO_LARGE"),
+        (lambda: request_of(batch(*[("t", "a", "b", 1)] * 8192), create("a", 0, "r")), "BATCH_TOO_LARGE"),
+        (lambda: request_of(keep=["row t"] * 5001), "BATCH_TOO_LARGE"),
+        (lambda: request_of(batch(("t", "a", "a", 1))), "SAME_ACCOUNT"),
+        (lambda: dry_run_pb2.Request(calls=[{}]).SerializeToString(), "REQUEST_MALFORMED"),
+        (lambda: request_of(carried={"account a": b"\x12\x03JPY"}), "REQUEST_MALFORMED"),
+    ],
+)
+def test_a_request_that_is_too_large_or_invalid_is_refused(body, reason):
+    assert decode_request(Method.DRY_RUN, body()).reason == reason
+
+
+def test_carried_values_that_a_client_has_mixed_up_or_damaged_get_an_answer_or_a_refusal():
+    random, refused = Random(1), 0
+    traffic = Traffic(random)
+    [bank] = banks_after(traffic, 0, Bank())
+    commands, names = [traffic.command() for _ in range(10)], Names()
+    for command in commands:
+        names.add(command)
+    kept = dry_run_pb2.Response.FromString(answer(bank.ledger, request_of(*commands, keep=names.as_keys()))).carried
+    keys = sorted(kept)
+    for _ in range(60):
+        carried = {key: kept[key] for key in keys if key == "currencies" or random.random() < 0.8}
+        key = random.choice(keys)
+        value = bytearray(kept[random.choice([other for other in keys if other[:3] == key[:3]])] or b"\0")
+        value[random.randrange(len(value))] ^= random.choice([0, 1, 2])
+        carried[key] = bytes(value)
+        refused += isinstance(answer(bank.ledger, request_of(*commands, carried=carried, keep=keys)), Refusal)
+    assert 0 < refused < 60

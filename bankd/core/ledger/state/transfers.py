@@ -297,11 +297,15 @@ class Transfers:
             can_be_reversed = self._statuses[place] == _OK and not self.value(row, "reverses")
         if not can_be_reversed or amount == 0:
             return None
-        returned, count = self.read_back.returned.get(tx_id, (0, 0))
+        returned, count = self.returned(tx_id, self.read_back, len(self))
+        return Original(source, target, amount - returned, count)
+
+    def returned(self, tx_id: TxId, read_back: ReadBack, end: int) -> tuple[int, int]:
+        """Return the sum and the number of the transfers before row `end` that returned money of this one."""
+        returned, count = read_back.returned.get(tx_id, (0, 0))
         filed_rows = 0 if self.filed is None else self.filed.rows  # some may still be in memory, and count only once
-        recent = [row for row in self._reversals.get(tx_id, ()) if row >= filed_rows]
-        returned += sum([self._amounts[row - self.index.base] for row in recent])
-        return Original(source, target, amount - returned, count + len(recent))
+        recent = [row for row in self._reversals.get(tx_id, ()) if filed_rows <= row < end]
+        return returned + sum([self._amounts[row - self.index.base] for row in recent]), count + len(recent)
 
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
         """Return the ids and amounts of the transfers that returned money of this one, in order."""

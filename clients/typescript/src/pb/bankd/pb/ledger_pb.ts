@@ -6,7 +6,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { AccountId, ReadOptions, TransferStatus } from "./bank_pb.js";
+import type { AccountId, CreateAccountRequest, CreateAccountResponse, ReadOptions, TransferStatus } from "./bank_pb.js";
 import { file_bankd_pb_bank } from "./bank_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file bankd/pb/ledger.proto.
  */
 export const file_bankd_pb_ledger: GenFile = /*@__PURE__*/
-  fileDesc("ChViYW5rZC9wYi9sZWRnZXIucHJvdG8SB2JhbmsudjEiqwEKFlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3QSFQoNY2xpZW50X3R4X2lkcxgBIAMoCRIPCgdzb3VyY2VzGAIgAygJEg8KB3RhcmdldHMYAyADKAkSDwoHYW1vdW50cxgEIAMoAxINCgVtZW1vcxgFIAMoCRISCgpyZWZlcmVuY2VzGAYgAygJEhAKCHJldmVyc2VzGAcgAygJEhIKCmN1cnJlbmNpZXMYCCADKAkinAEKF1N1Ym1pdFRyYW5zZmVyc1Jlc3BvbnNlEg0KBWluZGV4GAEgASgEEg8KB3RpbWVfbnMYAiABKAYSEAoIb3V0Y29tZXMYAyABKAwSKAoHZGV0YWlscxgEIAMoCzIXLmJhbmsudjEuVHJhbnNmZXJEZXRhaWwSJQoKY3VycmVuY2llcxgFIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kipwEKDlRyYW5zZmVyRGV0YWlsEgsKA3JvdxgBIAEoDRINCgVpbmRleBgCIAEoBBIPCgd0aW1lX25zGAMgASgGEhYKCWF2YWlsYWJsZRgEIAEoA0gAiAEBEg8KB2RpZmZlcnMYBSADKAkSDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAlCDAoKX2F2YWlsYWJsZSJHChlTdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0EioKDHRyYW5zYWN0aW9ucxgBIAMoCzIULmJhbmsudjEuVHJhbnNhY3Rpb24izgEKC1RyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgJEhoKBGxlZ3MYAiADKAsyDC5iYW5rLnYxLkxlZxIMCgRtZW1vGAMgASgJEhEKCXJlZmVyZW5jZRgEIAEoCRISCgp2YWx1ZV9kYXRlGAUgASgJEjAKBmxhYmVscxgGIAMoCzIgLmJhbmsudjEuVHJhbnNhY3Rpb24uTGFiZWxzRW50cnkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKCAgoDTGVnEigKCHRyYW5zZmVyGAEgASgLMhQuYmFuay52MS5UcmFuc2ZlckxlZ0gAEiAKBG9wZW4YAiABKAsyEC5iYW5rLnYxLk9wZW5MZWdIABIkCgZ1cGRhdGUYAyABKAsyEi5iYW5rLnYxLlVwZGF0ZUxlZ0gAEiIKBWNoZWNrGAQgASgLMhEuYmFuay52MS5DaGVja0xlZ0gAEigKCGN1cnJlbmN5GAUgASgLMhQuYmFuay52MS5DdXJyZW5jeUxlZ0gAEgwKBG1lbW8YDSABKAkSEQoJcmVmZXJlbmNlGA4gASgJEhIKCnZhbHVlX2RhdGUYDyABKAlCBgoEa2luZCKOAQoLVHJhbnNmZXJMZWcSDgoGc291cmNlGAEgASgJEg4KBnRhcmdldBgCIAEoCRIOCgZhbW91bnQYAyABKAMSEAoIY3VycmVuY3kYBCABKAkSEAoIcmV2ZXJzZXMYBSABKAkSDQoFdXBfdG8YBiABKAgSDQoFc3dlZXAYByABKAgSDQoFZm9yY2UYCCABKAgigAIKB09wZW5MZWcSDwoHYWNjb3VudBgBIAEoCRIQCghjdXJyZW5jeRgCIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI7Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIjLmJhbmsudjEuT3BlbkxlZy5BY2NvdW50TGFiZWxzRW50cnkSEAoIZXhpc3Rfb2sYByABKAgaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2Zsb29yQgoKCF9jZWlsaW5nIuABCglVcGRhdGVMZWcSDwoHYWNjb3VudBgBIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI9Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIlLmJhbmsudjEuVXBkYXRlTGVnLkFjY291bnRMYWJlbHNFbnRyeRo0ChJBY2NvdW50TGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIICgZfZmxvb3JCCgoIX2NlaWxpbmciywEKCENoZWNrTGVnEg8KB2FjY291bnQYASABKAkSGAoLYmFsYW5jZV9taW4YAiABKANIAIgBARIYCgtiYWxhbmNlX21heBgDIAEoA0gBiAEBEhoKDWF2YWlsYWJsZV9taW4YBCABKANIAogBARIaCg1hdmFpbGFibGVfbWF4GAUgASgDSAOIAQFCDgoMX2JhbGFuY2VfbWluQg4KDF9iYWxhbmNlX21heEIQCg5fYXZhaWxhYmxlX21pbkIQCg5fYXZhaWxhYmxlX21heCJXCgtDdXJyZW5jeUxlZxIQCghjdXJyZW5jeRgBIAEoCRIVCghleHBvbmVudBgCIAEoDUgAiAEBEhIKCmlzX2RlZmF1bHQYAyABKAhCCwoJX2V4cG9uZW50InIKGlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlEi0KCG91dGNvbWVzGAEgAygLMhsuYmFuay52MS5UcmFuc2FjdGlvbk91dGNvbWUSJQoKY3VycmVuY2llcxgCIAMoCzIRLmJhbmsudjEuQ3VycmVuY3ki5QEKElRyYW5zYWN0aW9uT3V0Y29tZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg4KBnJlYXNvbhgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEgsKA2xlZxgFIAEoDRIWCglhdmFpbGFibGUYBiABKANIAIgBARIPCgdtaXNzaW5nGAcgAygJEg8KB2RpZmZlcnMYCCADKAkSEAoIcmVwZWF0ZWQYCSABKAgSDwoHYW1vdW50cxgKIAMoA0IMCgpfYXZhaWxhYmxlIkoKFUdldFRyYW5zYWN0aW9uUmVxdWVzdBINCgV0eF9pZBgBIAEoCRIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucyJYChZHZXRUcmFuc2FjdGlvblJlc3BvbnNlEh8KBHJvd3MYASADKAsyES5iYW5rLnYxLlRyYW5zZmVyEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBCI+CghDdXJyZW5jeRIMCgRjb2RlGAEgASgJEhAKCGV4cG9uZW50GAIgASgNEhIKCmlzX2RlZmF1bHQYAyABKAgiOwoVTGlzdEN1cnJlbmNpZXNSZXF1ZXN0EiIKBHJlYWQYASABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIl4KFkxpc3RDdXJyZW5jaWVzUmVzcG9uc2USJQoKY3VycmVuY2llcxgBIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kSDQoFaW5kZXgYAiABKAQSDgoGYWdlX21zGAMgASgEIsABChJTdW1CYWxhbmNlc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEjcKBmxhYmVscxgCIAMoCzInLmJhbmsudjEuU3VtQmFsYW5jZXNSZXF1ZXN0LkxhYmVsc0VudHJ5Eg4KBnN5c3RlbRgDIAEoCBIiCgRyZWFkGAQgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkcKE1N1bUJhbGFuY2VzUmVzcG9uc2USIQoEc3VtcxgBIAMoCzITLmJhbmsudjEuQmFsYW5jZVN1bRINCgVpbmRleBgCIAEoBCJUCgpCYWxhbmNlU3VtEiMKCGN1cnJlbmN5GAEgASgLMhEuYmFuay52MS5DdXJyZW5jeRIPCgdiYWxhbmNlGAIgASgJEhAKCGFjY291bnRzGAMgASgEIlwKEUdldEFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucyLtAgoHQWNjb3VudBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDwoHYmFsYW5jZRgCIAEoAxIXCg9pbml0aWFsX2JhbGFuY2UYAyABKAMSFQoNY3JlYXRlZF9pbmRleBgEIAEoBBISCgpjcmVhdGVkX25zGAUgASgGEhAKCGN1cnJlbmN5GAYgASgJEhUKCGV4cG9uZW50GAcgASgNSACIAQESDQoFZmxvb3IYCCABKAMSFAoHY2VpbGluZxgJIAEoA0gBiAEBEg0KBXN0YXRlGAogASgJEiwKBmxhYmVscxgLIAMoCzIcLmJhbmsudjEuQWNjb3VudC5MYWJlbHNFbnRyeRIVCg11cGRhdGVkX2luZGV4GAwgASgEGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCwoJX2V4cG9uZW50QgoKCF9jZWlsaW5nIlYKEkdldEFjY291bnRSZXNwb25zZRIhCgdhY2NvdW50GAEgASgLMhAuYmFuay52MS5BY2NvdW50Eg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBCLyAQoTTGlzdEFjY291bnRzUmVxdWVzdBINCgVhZnRlchgBIAEoCRINCgVsaW1pdBgCIAEoDRIOCgZzeXN0ZW0YAyABKAgSIgoEcmVhZBgEIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSEAoIYXRfaW5kZXgYBSABKAQSDgoGcHJlZml4GAYgASgJEjgKBmxhYmVscxgHIAMoCzIoLmJhbmsudjEuTGlzdEFjY291bnRzUmVxdWVzdC5MYWJlbHNFbnRyeRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBInsKFExpc3RBY2NvdW50c1Jlc3BvbnNlEiIKCGFjY291bnRzGAEgAygLMhAuYmFuay52MS5BY2NvdW50EgwKBG1vcmUYAiABKAgSDQoFaW5kZXgYAyABKAQSDgoGYWdlX21zGAQgASgEEhIKCm5leHRfYWZ0ZXIYBSABKAkijAMKFExpc3RUcmFuc2ZlcnNSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIQCghzaW5jZV9ucxgCIAEoBhIQCgh1bnRpbF9ucxgDIAEoBhITCgt1bnRpbF9pbmRleBgEIAEoBBIpCghzdGF0dXNlcxgFIAMoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDAoEdGV4dBgGIAEoCRIUCgxuZXdlc3RfZmlyc3QYByABKAgSDQoFbGltaXQYCCABKA0SEgoKcGFnZV90b2tlbhgJIAEoCRIiCgRyZWFkGAogASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxITCgt3aXRoX3N1ZmZpeBgLIAEoCBIZChFwYWdlX3Rva2VuX3N1ZmZpeBgMIAEoCRINCgVraW5kcxgNIAMoCRIRCglyZWZlcmVuY2UYDiABKAkSFgoOdmFsdWVfZGF0ZV9taW4YDyABKAkSFgoOdmFsdWVfZGF0ZV9tYXgYECABKAkilwEKFUxpc3RUcmFuc2ZlcnNSZXNwb25zZRIkCgl0cmFuc2ZlcnMYASADKAsyES5iYW5rLnYxLlRyYW5zZmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRINCgVpbmRleBgDIAEoBBIOCgZhZ2VfbXMYBCABKAQSFAoHYmFsYW5jZRgFIAEoA0gAiAEBQgoKCF9iYWxhbmNlIv0HCghUcmFuc2ZlchIUCgxjbGllbnRfdHhfaWQYASABKAkSDgoGc291cmNlGAIgASgJEg4KBnRhcmdldBgDIAEoCRIOCgZhbW91bnQYBCABKAMSJwoGc3RhdHVzGAUgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxINCgVpbmRleBgGIAEoBBIPCgd0aW1lX25zGAcgASgGEhYKCWF2YWlsYWJsZRgIIAEoA0gAiAEBEgwKBG1lbW8YCSABKAkSEQoJcmVmZXJlbmNlGAogASgJEhAKCHJldmVyc2VzGAsgASgJEhQKB2JhbGFuY2UYDCABKANIAYgBARIPCgdtaXNzaW5nGA0gAygJEg4KBnJlYXNvbhgOIAEoCRIQCghjdXJyZW5jeRgPIAEoCRIVCghleHBvbmVudBgQIAEoDUgCiAEBEhIKCnZhbHVlX2RhdGUYESABKAkSLQoGbGFiZWxzGBIgAygLMh0uYmFuay52MS5UcmFuc2Zlci5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYEyABKAkSCwoDbGVnGBQgASgNEgwKBGxlZ3MYFSABKA0SDQoFYXNrZWQYFiABKAMSDQoFdXBfdG8YFyABKAgSDQoFc3dlZXAYGCABKAgSDQoFZm9yY2UYGSABKAgSEAoIcmV2ZXJzZWQYGiABKAMSDAoEa2luZBgbIAEoCRISCgVmbG9vchgcIAEoA0gDiAEBEhQKB2NlaWxpbmcYHSABKANIBIgBARINCgVzdGF0ZRgeIAEoCRI8Cg5hY2NvdW50X2xhYmVscxgfIAMoCzIkLmJhbmsudjEuVHJhbnNmZXIuQWNjb3VudExhYmVsc0VudHJ5EhAKCGV4aXN0X29rGCAgASgIEhgKC2JhbGFuY2VfbWluGCEgASgDSAWIAQESGAoLYmFsYW5jZV9tYXgYIiABKANIBogBARIaCg1hdmFpbGFibGVfbWluGCMgASgDSAeIAQESGgoNYXZhaWxhYmxlX21heBgkIAEoA0gIiAEBEhIKCmlzX2RlZmF1bHQYJSABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ARo0ChJBY2NvdW50TGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIMCgpfYXZhaWxhYmxlQgoKCF9iYWxhbmNlQgsKCV9leHBvbmVudEIICgZfZmxvb3JCCgoIX2NlaWxpbmdCDgoMX2JhbGFuY2VfbWluQg4KDF9iYWxhbmNlX21heEIQCg5fYXZhaWxhYmxlX21pbkIQCg5fYXZhaWxhYmxlX21heCLGAQoSTGlzdENoYW5nZXNSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDRIiCgRyZWFkGAQgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxIPCgd3YWl0X21zGAUgASgNEhMKC3dpdGhfc3VmZml4GAYgASgIEhQKDGFmdGVyX3N1ZmZpeBgHIAEoCRINCgVraW5kcxgIIAMoCSJ2ChNMaXN0Q2hhbmdlc1Jlc3BvbnNlEiAKB2NoYW5nZXMYASADKAsyDy5iYW5rLnYxLkNoYW5nZRIQCghwb3NpdGlvbhgCIAEoCRIMCgRtb3JlGAMgASgIEg0KBWluZGV4GAQgASgEEg4KBmFnZV9tcxgFIAEoBCJtCgZDaGFuZ2USEAoIcG9zaXRpb24YASABKAkSIgoGb3BlbmVkGAIgASgLMhAuYmFuay52MS5BY2NvdW50SAASJQoIdHJhbnNmZXIYAyABKAsyES5iYW5rLnYxLlRyYW5zZmVySABCBgoEd2hhdDKvBgoNTGVkZ2VyU2VydmljZRJUCg9TdWJtaXRUcmFuc2ZlcnMSHy5iYW5rLnYxLlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3QaIC5iYW5rLnYxLlN1Ym1pdFRyYW5zZmVyc1Jlc3BvbnNlEkUKCkdldEFjY291bnQSGi5iYW5rLnYxLkdldEFjY291bnRSZXF1ZXN0GhsuYmFuay52MS5HZXRBY2NvdW50UmVzcG9uc2USSwoMTGlzdEFjY291bnRzEhwuYmFuay52MS5MaXN0QWNjb3VudHNSZXF1ZXN0Gh0uYmFuay52MS5MaXN0QWNjb3VudHNSZXNwb25zZRJOCg1MaXN0VHJhbnNmZXJzEh0uYmFuay52MS5MaXN0VHJhbnNmZXJzUmVxdWVzdBoeLmJhbmsudjEuTGlzdFRyYW5zZmVyc1Jlc3BvbnNlEkgKC0xpc3RDaGFuZ2VzEhsuYmFuay52MS5MaXN0Q2hhbmdlc1JlcXVlc3QaHC5iYW5rLnYxLkxpc3RDaGFuZ2VzUmVzcG9uc2USSwoMV2F0Y2hDaGFuZ2VzEhsuYmFuay52MS5MaXN0Q2hhbmdlc1JlcXVlc3QaHC5iYW5rLnYxLkxpc3RDaGFuZ2VzUmVzcG9uc2UwARJdChJTdWJtaXRUcmFuc2FjdGlvbnMSIi5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1JlcXVlc3QaIy5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlElEKDkdldFRyYW5zYWN0aW9uEh4uYmFuay52MS5HZXRUcmFuc2FjdGlvblJlcXVlc3QaHy5iYW5rLnYxLkdldFRyYW5zYWN0aW9uUmVzcG9uc2USUQoOTGlzdEN1cnJlbmNpZXMSHi5iYW5rLnYxLkxpc3RDdXJyZW5jaWVzUmVxdWVzdBofLmJhbmsudjEuTGlzdEN1cnJlbmNpZXNSZXNwb25zZRJICgtTdW1CYWxhbmNlcxIbLmJhbmsudjEuU3VtQmFsYW5jZXNSZXF1ZXN0GhwuYmFuay52MS5TdW1CYWxhbmNlc1Jlc3BvbnNlQhZaFGJhbmtjbHVzdGVyL2xlZGdlcnYxYgZwcm90bzM", [file_bankd_pb_bank]);
+  fileDesc("ChViYW5rZC9wYi9sZWRnZXIucHJvdG8SB2JhbmsudjEiqwEKFlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3QSFQoNY2xpZW50X3R4X2lkcxgBIAMoCRIPCgdzb3VyY2VzGAIgAygJEg8KB3RhcmdldHMYAyADKAkSDwoHYW1vdW50cxgEIAMoAxINCgVtZW1vcxgFIAMoCRISCgpyZWZlcmVuY2VzGAYgAygJEhAKCHJldmVyc2VzGAcgAygJEhIKCmN1cnJlbmNpZXMYCCADKAkinAEKF1N1Ym1pdFRyYW5zZmVyc1Jlc3BvbnNlEg0KBWluZGV4GAEgASgEEg8KB3RpbWVfbnMYAiABKAYSEAoIb3V0Y29tZXMYAyABKAwSKAoHZGV0YWlscxgEIAMoCzIXLmJhbmsudjEuVHJhbnNmZXJEZXRhaWwSJQoKY3VycmVuY2llcxgFIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kipwEKDlRyYW5zZmVyRGV0YWlsEgsKA3JvdxgBIAEoDRINCgVpbmRleBgCIAEoBBIPCgd0aW1lX25zGAMgASgGEhYKCWF2YWlsYWJsZRgEIAEoA0gAiAEBEg8KB2RpZmZlcnMYBSADKAkSDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAlCDAoKX2F2YWlsYWJsZSJHChlTdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0EioKDHRyYW5zYWN0aW9ucxgBIAMoCzIULmJhbmsudjEuVHJhbnNhY3Rpb24izgEKC1RyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgJEhoKBGxlZ3MYAiADKAsyDC5iYW5rLnYxLkxlZxIMCgRtZW1vGAMgASgJEhEKCXJlZmVyZW5jZRgEIAEoCRISCgp2YWx1ZV9kYXRlGAUgASgJEjAKBmxhYmVscxgGIAMoCzIgLmJhbmsudjEuVHJhbnNhY3Rpb24uTGFiZWxzRW50cnkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKCAgoDTGVnEigKCHRyYW5zZmVyGAEgASgLMhQuYmFuay52MS5UcmFuc2ZlckxlZ0gAEiAKBG9wZW4YAiABKAsyEC5iYW5rLnYxLk9wZW5MZWdIABIkCgZ1cGRhdGUYAyABKAsyEi5iYW5rLnYxLlVwZGF0ZUxlZ0gAEiIKBWNoZWNrGAQgASgLMhEuYmFuay52MS5DaGVja0xlZ0gAEigKCGN1cnJlbmN5GAUgASgLMhQuYmFuay52MS5DdXJyZW5jeUxlZ0gAEgwKBG1lbW8YDSABKAkSEQoJcmVmZXJlbmNlGA4gASgJEhIKCnZhbHVlX2RhdGUYDyABKAlCBgoEa2luZCKOAQoLVHJhbnNmZXJMZWcSDgoGc291cmNlGAEgASgJEg4KBnRhcmdldBgCIAEoCRIOCgZhbW91bnQYAyABKAMSEAoIY3VycmVuY3kYBCABKAkSEAoIcmV2ZXJzZXMYBSABKAkSDQoFdXBfdG8YBiABKAgSDQoFc3dlZXAYByABKAgSDQoFZm9yY2UYCCABKAgigAIKB09wZW5MZWcSDwoHYWNjb3VudBgBIAEoCRIQCghjdXJyZW5jeRgCIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI7Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIjLmJhbmsudjEuT3BlbkxlZy5BY2NvdW50TGFiZWxzRW50cnkSEAoIZXhpc3Rfb2sYByABKAgaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2Zsb29yQgoKCF9jZWlsaW5nIuABCglVcGRhdGVMZWcSDwoHYWNjb3VudBgBIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI9Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIlLmJhbmsudjEuVXBkYXRlTGVnLkFjY291bnRMYWJlbHNFbnRyeRo0ChJBY2NvdW50TGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIICgZfZmxvb3JCCgoIX2NlaWxpbmciywEKCENoZWNrTGVnEg8KB2FjY291bnQYASABKAkSGAoLYmFsYW5jZV9taW4YAiABKANIAIgBARIYCgtiYWxhbmNlX21heBgDIAEoA0gBiAEBEhoKDWF2YWlsYWJsZV9taW4YBCABKANIAogBARIaCg1hdmFpbGFibGVfbWF4GAUgASgDSAOIAQFCDgoMX2JhbGFuY2VfbWluQg4KDF9iYWxhbmNlX21heEIQCg5fYXZhaWxhYmxlX21pbkIQCg5fYXZhaWxhYmxlX21heCJXCgtDdXJyZW5jeUxlZxIQCghjdXJyZW5jeRgBIAEoCRIVCghleHBvbmVudBgCIAEoDUgAiAEBEhIKCmlzX2RlZmF1bHQYAyABKAhCCwoJX2V4cG9uZW50InIKGlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlEi0KCG91dGNvbWVzGAEgAygLMhsuYmFuay52MS5UcmFuc2FjdGlvbk91dGNvbWUSJQoKY3VycmVuY2llcxgCIAMoCzIRLmJhbmsudjEuQ3VycmVuY3ki5QEKElRyYW5zYWN0aW9uT3V0Y29tZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg4KBnJlYXNvbhgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEgsKA2xlZxgFIAEoDRIWCglhdmFpbGFibGUYBiABKANIAIgBARIPCgdtaXNzaW5nGAcgAygJEg8KB2RpZmZlcnMYCCADKAkSEAoIcmVwZWF0ZWQYCSABKAgSDwoHYW1vdW50cxgKIAMoA0IMCgpfYXZhaWxhYmxlIkoKFUdldFRyYW5zYWN0aW9uUmVxdWVzdBINCgV0eF9pZBgBIAEoCRIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucyJYChZHZXRUcmFuc2FjdGlvblJlc3BvbnNlEh8KBHJvd3MYASADKAsyES5iYW5rLnYxLlRyYW5zZmVyEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBCI+CghDdXJyZW5jeRIMCgRjb2RlGAEgASgJEhAKCGV4cG9uZW50GAIgASgNEhIKCmlzX2RlZmF1bHQYAyABKAgiOwoVTGlzdEN1cnJlbmNpZXNSZXF1ZXN0EiIKBHJlYWQYASABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIl4KFkxpc3RDdXJyZW5jaWVzUmVzcG9uc2USJQoKY3VycmVuY2llcxgBIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kSDQoFaW5kZXgYAiABKAQSDgoGYWdlX21zGAMgASgEIsABChJTdW1CYWxhbmNlc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEjcKBmxhYmVscxgCIAMoCzInLmJhbmsudjEuU3VtQmFsYW5jZXNSZXF1ZXN0LkxhYmVsc0VudHJ5Eg4KBnN5c3RlbRgDIAEoCBIiCgRyZWFkGAQgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkcKE1N1bUJhbGFuY2VzUmVzcG9uc2USIQoEc3VtcxgBIAMoCzITLmJhbmsudjEuQmFsYW5jZVN1bRINCgVpbmRleBgCIAEoBCJUCgpCYWxhbmNlU3VtEiMKCGN1cnJlbmN5GAEgASgLMhEuYmFuay52MS5DdXJyZW5jeRIPCgdiYWxhbmNlGAIgASgJEhAKCGFjY291bnRzGAMgASgEIt0BCg1EcnlSdW5SZXF1ZXN0EiIKBWNhbGxzGAEgAygLMhMuYmFuay52MS5EcnlSdW5DYWxsEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhAKCGF0X2luZGV4GAMgASgEEgwKBGtlZXAYBCADKAkSNAoHY2FycmllZBgFIAMoCzIjLmJhbmsudjEuRHJ5UnVuUmVxdWVzdC5DYXJyaWVkRW50cnkaLgoMQ2FycmllZEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDDoCOAEi0AEKCkRyeVJ1bkNhbGwSNwoOY3JlYXRlX2FjY291bnQYASABKAsyHS5iYW5rLnYxLkNyZWF0ZUFjY291bnRSZXF1ZXN0SAASOwoQc3VibWl0X3RyYW5zZmVycxgCIAEoCzIfLmJhbmsudjEuU3VibWl0VHJhbnNmZXJzUmVxdWVzdEgAEkEKE3N1Ym1pdF90cmFuc2FjdGlvbnMYAyABKAsyIi5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1JlcXVlc3RIAEIJCgdyZXF1ZXN0Ir4BCg5EcnlSdW5SZXNwb25zZRImCgdhbnN3ZXJzGAEgAygLMhUuYmFuay52MS5EcnlSdW5BbnN3ZXISDQoFaW5kZXgYAiABKAQSDgoGZGVuaWVkGAMgASgIEjUKB2NhcnJpZWQYBCADKAsyJC5iYW5rLnYxLkRyeVJ1blJlc3BvbnNlLkNhcnJpZWRFbnRyeRouCgxDYXJyaWVkRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4ASLnAQoMRHJ5UnVuQW5zd2VyEjgKDmNyZWF0ZV9hY2NvdW50GAEgASgLMh4uYmFuay52MS5DcmVhdGVBY2NvdW50UmVzcG9uc2VIABI8ChBzdWJtaXRfdHJhbnNmZXJzGAIgASgLMiAuYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXNwb25zZUgAEkIKE3N1Ym1pdF90cmFuc2FjdGlvbnMYAyABKAsyIy5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlSAASDwoHZGlmZmVycxgEIAMoCUIKCghyZXNwb25zZSJcChFHZXRBY2NvdW50UmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSIgoEcmVhZBgCIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMi7QIKB0FjY291bnQSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg8KB2JhbGFuY2UYAiABKAMSFwoPaW5pdGlhbF9iYWxhbmNlGAMgASgDEhUKDWNyZWF0ZWRfaW5kZXgYBCABKAQSEgoKY3JlYXRlZF9ucxgFIAEoBhIQCghjdXJyZW5jeRgGIAEoCRIVCghleHBvbmVudBgHIAEoDUgAiAEBEg0KBWZsb29yGAggASgDEhQKB2NlaWxpbmcYCSABKANIAYgBARINCgVzdGF0ZRgKIAEoCRIsCgZsYWJlbHMYCyADKAsyHC5iYW5rLnYxLkFjY291bnQuTGFiZWxzRW50cnkSFQoNdXBkYXRlZF9pbmRleBgMIAEoBBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgsKCV9leHBvbmVudEIKCghfY2VpbGluZyJWChJHZXRBY2NvdW50UmVzcG9uc2USIQoHYWNjb3VudBgBIAEoCzIQLmJhbmsudjEuQWNjb3VudBINCgVpbmRleBgCIAEoBBIOCgZhZ2VfbXMYAyABKAQi8gEKE0xpc3RBY2NvdW50c1JlcXVlc3QSDQoFYWZ0ZXIYASABKAkSDQoFbGltaXQYAiABKA0SDgoGc3lzdGVtGAMgASgIEiIKBHJlYWQYBCABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhAKCGF0X2luZGV4GAUgASgEEg4KBnByZWZpeBgGIAEoCRI4CgZsYWJlbHMYByADKAsyKC5iYW5rLnYxLkxpc3RBY2NvdW50c1JlcXVlc3QuTGFiZWxzRW50cnkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ7ChRMaXN0QWNjb3VudHNSZXNwb25zZRIiCghhY2NvdW50cxgBIAMoCzIQLmJhbmsudjEuQWNjb3VudBIMCgRtb3JlGAIgASgIEg0KBWluZGV4GAMgASgEEg4KBmFnZV9tcxgEIAEoBBISCgpuZXh0X2FmdGVyGAUgASgJIowDChRMaXN0VHJhbnNmZXJzUmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSEAoIc2luY2VfbnMYAiABKAYSEAoIdW50aWxfbnMYAyABKAYSEwoLdW50aWxfaW5kZXgYBCABKAQSKQoIc3RhdHVzZXMYBSADKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEgwKBHRleHQYBiABKAkSFAoMbmV3ZXN0X2ZpcnN0GAcgASgIEg0KBWxpbWl0GAggASgNEhIKCnBhZ2VfdG9rZW4YCSABKAkSIgoEcmVhZBgKIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSEwoLd2l0aF9zdWZmaXgYCyABKAgSGQoRcGFnZV90b2tlbl9zdWZmaXgYDCABKAkSDQoFa2luZHMYDSADKAkSEQoJcmVmZXJlbmNlGA4gASgJEhYKDnZhbHVlX2RhdGVfbWluGA8gASgJEhYKDnZhbHVlX2RhdGVfbWF4GBAgASgJIpcBChVMaXN0VHJhbnNmZXJzUmVzcG9uc2USJAoJdHJhbnNmZXJzGAEgAygLMhEuYmFuay52MS5UcmFuc2ZlchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDQoFaW5kZXgYAyABKAQSDgoGYWdlX21zGAQgASgEEhQKB2JhbGFuY2UYBSABKANIAIgBAUIKCghfYmFsYW5jZSL9BwoIVHJhbnNmZXISFAoMY2xpZW50X3R4X2lkGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIOCgZ0YXJnZXQYAyABKAkSDgoGYW1vdW50GAQgASgDEicKBnN0YXR1cxgFIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDQoFaW5kZXgYBiABKAQSDwoHdGltZV9ucxgHIAEoBhIWCglhdmFpbGFibGUYCCABKANIAIgBARIMCgRtZW1vGAkgASgJEhEKCXJlZmVyZW5jZRgKIAEoCRIQCghyZXZlcnNlcxgLIAEoCRIUCgdiYWxhbmNlGAwgASgDSAGIAQESDwoHbWlzc2luZxgNIAMoCRIOCgZyZWFzb24YDiABKAkSEAoIY3VycmVuY3kYDyABKAkSFQoIZXhwb25lbnQYECABKA1IAogBARISCgp2YWx1ZV9kYXRlGBEgASgJEi0KBmxhYmVscxgSIAMoCzIdLmJhbmsudjEuVHJhbnNmZXIuTGFiZWxzRW50cnkSDgoGY2FsbGVyGBMgASgJEgsKA2xlZxgUIAEoDRIMCgRsZWdzGBUgASgNEg0KBWFza2VkGBYgASgDEg0KBXVwX3RvGBcgASgIEg0KBXN3ZWVwGBggASgIEg0KBWZvcmNlGBkgASgIEhAKCHJldmVyc2VkGBogASgDEgwKBGtpbmQYGyABKAkSEgoFZmxvb3IYHCABKANIA4gBARIUCgdjZWlsaW5nGB0gASgDSASIAQESDQoFc3RhdGUYHiABKAkSPAoOYWNjb3VudF9sYWJlbHMYHyADKAsyJC5iYW5rLnYxLlRyYW5zZmVyLkFjY291bnRMYWJlbHNFbnRyeRIQCghleGlzdF9vaxggIAEoCBIYCgtiYWxhbmNlX21pbhghIAEoA0gFiAEBEhgKC2JhbGFuY2VfbWF4GCIgASgDSAaIAQESGgoNYXZhaWxhYmxlX21pbhgjIAEoA0gHiAEBEhoKDWF2YWlsYWJsZV9tYXgYJCABKANICIgBARISCgppc19kZWZhdWx0GCUgASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDAoKX2F2YWlsYWJsZUIKCghfYmFsYW5jZUILCglfZXhwb25lbnRCCAoGX2Zsb29yQgoKCF9jZWlsaW5nQg4KDF9iYWxhbmNlX21pbkIOCgxfYmFsYW5jZV9tYXhCEAoOX2F2YWlsYWJsZV9taW5CEAoOX2F2YWlsYWJsZV9tYXgixgEKEkxpc3RDaGFuZ2VzUmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0SIgoEcmVhZBgEIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSDwoHd2FpdF9tcxgFIAEoDRITCgt3aXRoX3N1ZmZpeBgGIAEoCBIUCgxhZnRlcl9zdWZmaXgYByABKAkSDQoFa2luZHMYCCADKAkidgoTTGlzdENoYW5nZXNSZXNwb25zZRIgCgdjaGFuZ2VzGAEgAygLMg8uYmFuay52MS5DaGFuZ2USEAoIcG9zaXRpb24YAiABKAkSDAoEbW9yZRgDIAEoCBINCgVpbmRleBgEIAEoBBIOCgZhZ2VfbXMYBSABKAQibQoGQ2hhbmdlEhAKCHBvc2l0aW9uGAEgASgJEiIKBm9wZW5lZBgCIAEoCzIQLmJhbmsudjEuQWNjb3VudEgAEiUKCHRyYW5zZmVyGAMgASgLMhEuYmFuay52MS5UcmFuc2ZlckgAQgYKBHdoYXQy6gYKDUxlZGdlclNlcnZpY2USVAoPU3VibWl0VHJhbnNmZXJzEh8uYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXF1ZXN0GiAuYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXNwb25zZRJFCgpHZXRBY2NvdW50EhouYmFuay52MS5HZXRBY2NvdW50UmVxdWVzdBobLmJhbmsudjEuR2V0QWNjb3VudFJlc3BvbnNlEksKDExpc3RBY2NvdW50cxIcLmJhbmsudjEuTGlzdEFjY291bnRzUmVxdWVzdBodLmJhbmsudjEuTGlzdEFjY291bnRzUmVzcG9uc2USTgoNTGlzdFRyYW5zZmVycxIdLmJhbmsudjEuTGlzdFRyYW5zZmVyc1JlcXVlc3QaHi5iYW5rLnYxLkxpc3RUcmFuc2ZlcnNSZXNwb25zZRJICgtMaXN0Q2hhbmdlcxIbLmJhbmsudjEuTGlzdENoYW5nZXNSZXF1ZXN0GhwuYmFuay52MS5MaXN0Q2hhbmdlc1Jlc3BvbnNlEksKDFdhdGNoQ2hhbmdlcxIbLmJhbmsudjEuTGlzdENoYW5nZXNSZXF1ZXN0GhwuYmFuay52MS5MaXN0Q2hhbmdlc1Jlc3BvbnNlMAESXQoSU3VibWl0VHJhbnNhY3Rpb25zEiIuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0GiMuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXNwb25zZRJRCg5HZXRUcmFuc2FjdGlvbhIeLmJhbmsudjEuR2V0VHJhbnNhY3Rpb25SZXF1ZXN0Gh8uYmFuay52MS5HZXRUcmFuc2FjdGlvblJlc3BvbnNlElEKDkxpc3RDdXJyZW5jaWVzEh4uYmFuay52MS5MaXN0Q3VycmVuY2llc1JlcXVlc3QaHy5iYW5rLnYxLkxpc3RDdXJyZW5jaWVzUmVzcG9uc2USSAoLU3VtQmFsYW5jZXMSGy5iYW5rLnYxLlN1bUJhbGFuY2VzUmVxdWVzdBocLmJhbmsudjEuU3VtQmFsYW5jZXNSZXNwb25zZRI5CgZEcnlSdW4SFi5iYW5rLnYxLkRyeVJ1blJlcXVlc3QaFy5iYW5rLnYxLkRyeVJ1blJlc3BvbnNlQhZaFGJhbmtjbHVzdGVyL2xlZGdlcnYxYgZwcm90bzM", [file_bankd_pb_bank]);
 
 /**
  * Columns of equal length, at most 8,192 rows: a thousand transfers decode in microseconds.
@@ -913,6 +913,177 @@ export const BalanceSumSchema: GenMessage<BalanceSum> = /*@__PURE__*/
   messageDesc(file_bankd_pb_ledger, 20);
 
 /**
+ * At most 500 calls, with 8,192 transfers in all; a leg counts as two transfers. A call that is invalid, or too new for the cluster
+ * version, fails the request with the error of the real call.
+ *
+ * A longer run takes several requests. The node remembers nothing between them, so the client carries what they change, under the keys
+ * "account ann", "row order-7#1" (any row's id), "request r-1" (a request_id) and "currencies". CreateAccount also names
+ * "account @opening", and a reversal the row of its original.
+ *
+ * @generated from message bank.v1.DryRunRequest
+ */
+export type DryRunRequest = Message<"bank.v1.DryRunRequest"> & {
+  /**
+   * they take effect in order
+   *
+   * @generated from field: repeated bank.v1.DryRunCall calls = 1;
+   */
+  calls: DryRunCall[];
+
+  /**
+   * BOUNDED is answered as LINEARIZABLE, because a dry run takes a while
+   *
+   * @generated from field: bank.v1.ReadOptions read = 2;
+   */
+  read?: ReadOptions;
+
+  /**
+   * begin with the state right after this log index, if the node still can; 0: with the present one
+   *
+   * @generated from field: uint64 at_index = 3;
+   */
+  atIndex: bigint;
+
+  /**
+   * the keys that these calls name, and later requests too; at most 5,000
+   *
+   * @generated from field: repeated string keep = 4;
+   */
+  keep: string[];
+
+  /**
+   * of the keys that these calls name, the newest value from earlier responses; at most 5,000
+   *
+   * @generated from field: map<string, bytes> carried = 5;
+   */
+  carried: { [key: string]: Uint8Array };
+};
+
+/**
+ * Describes the message bank.v1.DryRunRequest.
+ * Use `create(DryRunRequestSchema)` to create a new message.
+ */
+export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 21);
+
+/**
+ * @generated from message bank.v1.DryRunCall
+ */
+export type DryRunCall = Message<"bank.v1.DryRunCall"> & {
+  /**
+   * @generated from oneof bank.v1.DryRunCall.request
+   */
+  request: {
+    /**
+     * @generated from field: bank.v1.CreateAccountRequest create_account = 1;
+     */
+    value: CreateAccountRequest;
+    case: "createAccount";
+  } | {
+    /**
+     * @generated from field: bank.v1.SubmitTransfersRequest submit_transfers = 2;
+     */
+    value: SubmitTransfersRequest;
+    case: "submitTransfers";
+  } | {
+    /**
+     * @generated from field: bank.v1.SubmitTransactionsRequest submit_transactions = 3;
+     */
+    value: SubmitTransactionsRequest;
+    case: "submitTransactions";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message bank.v1.DryRunCall.
+ * Use `create(DryRunCallSchema)` to create a new message.
+ */
+export const DryRunCallSchema: GenMessage<DryRunCall> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 22);
+
+/**
+ * @generated from message bank.v1.DryRunResponse
+ */
+export type DryRunResponse = Message<"bank.v1.DryRunResponse"> & {
+  /**
+   * one for each call. The index and time of an outcome that is not recorded yet mean nothing
+   *
+   * @generated from field: repeated bank.v1.DryRunAnswer answers = 1;
+   */
+  answers: DryRunAnswer[];
+
+  /**
+   * log index of the state that it began with
+   *
+   * @generated from field: uint64 index = 2;
+   */
+  index: bigint;
+
+  /**
+   * this caller may not make one of the real calls. The answers are those for a caller that may
+   *
+   * @generated from field: bool denied = 3;
+   */
+  denied: boolean;
+
+  /**
+   * the values of `keep`, as far as they exist; do not look into them
+   *
+   * @generated from field: map<string, bytes> carried = 4;
+   */
+  carried: { [key: string]: Uint8Array };
+};
+
+/**
+ * Describes the message bank.v1.DryRunResponse.
+ * Use `create(DryRunResponseSchema)` to create a new message.
+ */
+export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 23);
+
+/**
+ * @generated from message bank.v1.DryRunAnswer
+ */
+export type DryRunAnswer = Message<"bank.v1.DryRunAnswer"> & {
+  /**
+   * @generated from oneof bank.v1.DryRunAnswer.response
+   */
+  response: {
+    /**
+     * @generated from field: bank.v1.CreateAccountResponse create_account = 1;
+     */
+    value: CreateAccountResponse;
+    case: "createAccount";
+  } | {
+    /**
+     * @generated from field: bank.v1.SubmitTransfersResponse submit_transfers = 2;
+     */
+    value: SubmitTransfersResponse;
+    case: "submitTransfers";
+  } | {
+    /**
+     * @generated from field: bank.v1.SubmitTransactionsResponse submit_transactions = 3;
+     */
+    value: SubmitTransactionsResponse;
+    case: "submitTransactions";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * instead of a response: CreateAccount would be an id conflict in these fields
+   *
+   * @generated from field: repeated string differs = 4;
+   */
+  differs: string[];
+};
+
+/**
+ * Describes the message bank.v1.DryRunAnswer.
+ * Use `create(DryRunAnswerSchema)` to create a new message.
+ */
+export const DryRunAnswerSchema: GenMessage<DryRunAnswer> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 24);
+
+/**
  * @generated from message bank.v1.GetAccountRequest
  */
 export type GetAccountRequest = Message<"bank.v1.GetAccountRequest"> & {
@@ -932,7 +1103,7 @@ export type GetAccountRequest = Message<"bank.v1.GetAccountRequest"> & {
  * Use `create(GetAccountRequestSchema)` to create a new message.
  */
 export const GetAccountRequestSchema: GenMessage<GetAccountRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 21);
+  messageDesc(file_bankd_pb_ledger, 25);
 
 /**
  * @generated from message bank.v1.Account
@@ -1026,7 +1197,7 @@ export type Account = Message<"bank.v1.Account"> & {
  * Use `create(AccountSchema)` to create a new message.
  */
 export const AccountSchema: GenMessage<Account> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 22);
+  messageDesc(file_bankd_pb_ledger, 26);
 
 /**
  * @generated from message bank.v1.GetAccountResponse
@@ -1057,7 +1228,7 @@ export type GetAccountResponse = Message<"bank.v1.GetAccountResponse"> & {
  * Use `create(GetAccountResponseSchema)` to create a new message.
  */
 export const GetAccountResponseSchema: GenMessage<GetAccountResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 23);
+  messageDesc(file_bankd_pb_ledger, 27);
 
 /**
  * For a list of one moment, ask for the first page without at_index, and for all others with the index of the first. An older node ignores
@@ -1119,7 +1290,7 @@ export type ListAccountsRequest = Message<"bank.v1.ListAccountsRequest"> & {
  * Use `create(ListAccountsRequestSchema)` to create a new message.
  */
 export const ListAccountsRequestSchema: GenMessage<ListAccountsRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 24);
+  messageDesc(file_bankd_pb_ledger, 28);
 
 /**
  * @generated from message bank.v1.ListAccountsResponse
@@ -1164,7 +1335,7 @@ export type ListAccountsResponse = Message<"bank.v1.ListAccountsResponse"> & {
  * Use `create(ListAccountsResponseSchema)` to create a new message.
  */
 export const ListAccountsResponseSchema: GenMessage<ListAccountsResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 25);
+  messageDesc(file_bankd_pb_ledger, 29);
 
 /**
  * All conditions must hold. A page ends early, and may even be empty, if many transfers were looked at: go on while there is a
@@ -1289,7 +1460,7 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
  * Use `create(ListTransfersRequestSchema)` to create a new message.
  */
 export const ListTransfersRequestSchema: GenMessage<ListTransfersRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 26);
+  messageDesc(file_bankd_pb_ledger, 30);
 
 /**
  * @generated from message bank.v1.ListTransfersResponse
@@ -1336,7 +1507,7 @@ export type ListTransfersResponse = Message<"bank.v1.ListTransfersResponse"> & {
  * Use `create(ListTransfersResponseSchema)` to create a new message.
  */
 export const ListTransfersResponseSchema: GenMessage<ListTransfersResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 27);
+  messageDesc(file_bankd_pb_ledger, 31);
 
 /**
  * A recorded transfer, or another row of the history if the request asked for its kind. It never changes.
@@ -1583,7 +1754,7 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
  * Use `create(TransferSchema)` to create a new message.
  */
 export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 28);
+  messageDesc(file_bankd_pb_ledger, 32);
 
 /**
  * A position is a log index and a place in that entry, as text: "4182_3" is behind the third change of entry 4182. "4182" is behind all of
@@ -1656,7 +1827,7 @@ export type ListChangesRequest = Message<"bank.v1.ListChangesRequest"> & {
  * Use `create(ListChangesRequestSchema)` to create a new message.
  */
 export const ListChangesRequestSchema: GenMessage<ListChangesRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 29);
+  messageDesc(file_bankd_pb_ledger, 33);
 
 /**
  * @generated from message bank.v1.ListChangesResponse
@@ -1701,7 +1872,7 @@ export type ListChangesResponse = Message<"bank.v1.ListChangesResponse"> & {
  * Use `create(ListChangesResponseSchema)` to create a new message.
  */
 export const ListChangesResponseSchema: GenMessage<ListChangesResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 30);
+  messageDesc(file_bankd_pb_ledger, 34);
 
 /**
  * Changes have the order of the log. Within an entry, the accounts that it opened come first.
@@ -1741,7 +1912,7 @@ export type Change = Message<"bank.v1.Change"> & {
  * Use `create(ChangeSchema)` to create a new message.
  */
 export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 31);
+  messageDesc(file_bankd_pb_ledger, 35);
 
 /**
  * @generated from service bank.v1.LedgerService
@@ -1849,6 +2020,16 @@ export const LedgerService: GenService<{
     methodKind: "unary";
     input: typeof SumBalancesRequestSchema;
     output: typeof SumBalancesResponseSchema;
+  },
+  /**
+   * What some writes would answer. The ledger's rules decide them on a copy: nothing is logged, and no id is used up.
+   *
+   * @generated from rpc bank.v1.LedgerService.DryRun
+   */
+  dryRun: {
+    methodKind: "unary";
+    input: typeof DryRunRequestSchema;
+    output: typeof DryRunResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_bankd_pb_ledger, 0);

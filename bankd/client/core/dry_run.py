@@ -1,0 +1,98 @@
+"""Cut a dry run into requests, and carry from one to the next what its writes have changed (K37).
+
+A node remembers nothing between two requests. So each request asks it to return the accounts and rows that later ones
+name, and brings those along that earlier ones have returned. Each also names the log index of the one before, so that
+all begin with the same state, whichever node answers.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from bankd.client.core.pending import Call
+from bankd.client.core.refusals import id_conflict
+from bankd.core.ledger.commands import RequestConflict, SubmitTransactions
+from bankd.core.ledger.excerpt import Names, Write, weight
+from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, ReadMode
+from bankd.wire.client_codec import encode_read_mode
+from bankd.wire.dry_run import decode_dry_response, encode_dry_request
+from bankd.wire.hello import Feature
+from bankd.wire.methods import Method
+
+
+class Step(NamedTuple):
+    """One real call with at most LEGS_MAX legs or transfers, and its command."""
+
+    command: Write
+    call: Call[list[Any]]
+
+
+class DryRunRequests:
+    """The requests of one dry run. Each must be answered before the next one is taken from `calls`."""
+
+    def __init__(self, steps: Sequence[Step], mode: ReadMode, at_index: int = 0) -> None:
+        self.results: list[Any] = []
+        self.indexes: list[int] = []  # that each request began with
+        self.is_denied = False
+        self._parts = list(_parts(steps))
+        self._mode = mode
+        self._at_index = at_index
+        self._carried: dict[str, bytes] = {}
+
+    def calls(self) -> Iterator[Call[None]]:
+        for steps, keep in zip(self._parts, _keys_to_keep(self._parts), strict=True):
+            named = _keys(steps) & self._carried.keys() if self._carried else ()
+            carried = {key: self._carried.pop(key) for key in named}
+            calls = [(step.call.method, step.call.body) for step in steps]
+            body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
+            yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=Feature.TRANSACTIONS)
+
+    def _take(self, steps: Sequence[Step], body: bytes) -> None:
+        """Take over the answer to a request. Raises ProtocolError, and then nothing has changed."""
+        response = decode_dry_response(body, [step.call.method for step in steps])
+        answers = zip(steps, response.answers, strict=True)
+        self.results += [result for step, answer in answers for result in _results(step, answer)]
+        self.indexes.append(response.log_index)
+        self.is_denied |= response.is_denied
+        self._carried.update(response.carried)
+        self._at_index, self._mode = response.log_index, AtLeast(response.log_index)
+
+
+def _results(step: Step, answer: bytes | RequestConflict) -> list[Any]:
+    if isinstance(answer, bytes):
+        return step.call.decode(answer)
+    return [id_conflict(step.call.idempotency_key, answer.differs, None)]
+
+
+def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
+    """Yield the steps of each request. There is at least one, so that a run without steps has a log index, too."""
+    part: list[Step] = []
+    legs = 0
+    for step in steps:
+        own = step.command.leg_count if isinstance(step.command, SubmitTransactions) else weight(step.command)
+        if part and (legs + own > LEGS_MAX or len(part) == DRY_RUN_CALLS_MAX):
+            yield part
+            part, legs = [], 0
+        part.append(step)
+        legs += own
+    yield part
+
+
+def _keys_to_keep(parts: Sequence[Sequence[Step]]) -> list[list[str]]:
+    """Return for each request the keys that a later one names, too."""
+    if len(parts) == 1:
+        return [[]]
+    later: set[str] = set()
+    kept = []
+    for steps in reversed(parts):
+        keys = _keys(steps)
+        kept.append(sorted(keys & later))
+        later |= keys
+    return kept[::-1]
+
+
+def _keys(steps: Sequence[Step]) -> set[str]:
+    names = Names()
+    for step in steps:
+        names.add(step.command)
+    return set(names.as_keys())

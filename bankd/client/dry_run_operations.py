@@ -1,0 +1,132 @@
+"""Define the dry run and its values, once for both clients (see operations.py)."""
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import groupby
+from typing import Any, Protocol
+
+import attrs
+
+from bankd.client.core import calls, transactions
+from bankd.client.core.arguments import whole
+from bankd.client.core.dry_run import DryRunRequests, Step
+from bankd.client.core.pending import Call
+from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.results import Account, Transfer, TransferRequest
+from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions
+from bankd.errors import AccountExists, BankError, InvalidArgument, LimitExceeded
+from bankd.json_result import json_result
+from bankd.types import LEGS_MAX, AccountId, ReadMode, TxId
+from bankd.wire.refusal_codec import to_error
+
+
+@attrs.frozen
+class AccountRequest:
+    """A call of `create_account` without a currency or settings, for `dry_run`. With them it is a transaction."""
+
+    account: str
+    initial_balance: int = 0
+    request_id: str | None = None
+
+
+Request = TransferRequest | TransactionRequest | AccountRequest
+
+
+@json_result
+@attrs.frozen
+class DryRunResult:
+    """What some writes would answer.
+
+    `results` has a `Transfer` for each `TransferRequest` and a `Transaction` for each `TransactionRequest`. For an
+    `AccountRequest` it has the `Account`, or the error that `create_account` would raise. The index and the time of a
+    result mean something only if it is `repeated` from the real ledger.
+
+    The run began with the state after the log index `index`. If `last_index` is greater, the bank changed too much
+    during a long run, and accounts that only later writes name are of a later state, up to that one.
+    """
+
+    results: tuple[Transfer | Transaction | Account | BankError, ...]
+    index: int
+    last_index: int
+    denied: bool = False  # this caller may not send all of the writes; the results are those for a caller that may
+
+
+class DryRunOperations(Client, Protocol):
+    """The method for dry runs."""
+
+    async def dry_run(
+        self: Client,
+        requests: Iterable[Request],
+        *,
+        read: ReadMode | None = None,
+        at_index: int | None = None,
+        timeout_s: float | None = None,
+    ) -> DryRunResult:
+        """Return what these writes would answer, one after the other. Nothing is recorded, and no id is used up.
+
+        A node decides them by the ledger's own rules, on a copy of what they name. Each write sees what those before it
+        have changed, however many there are. Every caller that may read can make a dry run.
+
+        `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
+        index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000
+        legs has the client's timeout.
+
+        Raises:
+          InvalidArgument: a write is invalid whatever the ledger holds. `metadata["row"]` is its number, from 0 on.
+          BankError: the cluster version is too low for a write (reason "CLUSTER_VERSION_TOO_LOW"), or the nodes are
+            too old for a dry run (reason "PROGRAM_TOO_OLD").
+        """
+        left_s = countdown(self, timeout_s)
+        parts = DryRunRequests(
+            list(_steps(self, requests)), mode_of(self, read, None), whole("at_index", at_index or 0)
+        )
+        for call in parts.calls():
+            await run(self, call, None if timeout_s is None else left_s())
+        return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
+
+
+def _steps(client: Client, requests: Iterable[Request]) -> Iterator[Step]:
+    """Yield the real calls for these writes. Raises TypeError and InvalidArgument."""
+    first = 0
+    for kind, group in groupby(requests, type):
+        same: list[Any] = list(group)
+        try:
+            if kind is TransactionRequest:
+                for some in transactions.batches(same, LEGS_MAX, client._driver.make_id):
+                    yield Step(SubmitTransactions(some.transactions), some.call())
+            elif kind is TransferRequest:
+                for batch in calls.batches(same, LEGS_MAX, client._driver.make_ids):
+                    yield Step(batch.command, batch.call())
+            elif kind is AccountRequest:
+                yield from [_opening(client, row, request) for row, request in enumerate(same)]
+            else:
+                kinds = "a TransferRequest, a TransactionRequest or an AccountRequest"
+                raise TypeError(f"row {first} must be {kinds}, not {kind.__name__}")
+        except InvalidArgument as error:
+            raise _in_row(error, first + int(error.metadata.get("row", 0))) from None
+        first += len(same)
+
+
+def _opening(client: Client, row: int, request: AccountRequest) -> Step:
+    request_id = id_or_new(client, request.request_id)
+    try:
+        call = calls.create_account(request.account, request.initial_balance, request_id)
+    except InvalidArgument as error:
+        raise _in_row(error, row) from None
+    command = CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id))
+    return Step(command, Call(call.method, call.body, partial(_opened, call), request_id))
+
+
+def _opened(call: Call[Account], body: bytes) -> list[Account | BankError]:
+    try:
+        return [call.decode(body)]
+    except (AccountExists, LimitExceeded) as error:
+        return [error.with_traceback(None)]
+
+
+def _in_row(error: BankError, row: int) -> BankError:
+    """Return the error with this row number, in place of the one that it may have."""
+    message = error.refusal.message.removeprefix(f"row {error.metadata.get('row')}: ")
+    metadata = {**error.metadata, "row": str(row)}
+    return to_error(attrs.evolve(error.refusal, message=f"row {row}: {message}", metadata=metadata))

@@ -1,0 +1,247 @@
+"""Encode and decode the request for a dry run and its answer, for nodes and for clients (K37).
+
+The calls in it are read and answered by the code for real calls, which the callers of this module pass in. What is left
+are the values that a client carries from one request to the next. They are checked like all else that a client sends.
+
+The fields of a `Part` have the names of the methods, in lower case.
+"""
+
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from bankd.core.columns import STORED
+from bankd.core.ledger.commands import (
+    CreateAccount,
+    Outcome,
+    RequestConflict,
+    SubmitTransactions,
+    SubmitTransfers,
+    TransferRecord,
+)
+from bankd.core.ledger.excerpt import (
+    ACCOUNT_KEY,
+    CURRENCIES_KEY,
+    LEG_WEIGHT,
+    REQUEST_KEY,
+    ROW_KEY,
+    AccountCopy,
+    Excerpt,
+    Names,
+    Opening,
+    RecordedRow,
+    Write,
+    weight,
+)
+from bankd.core.ledger.queries import DryRun, DryRunDone
+from bankd.core.ledger.state.blocks import RequestAnswer
+from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, make_bounds
+from bankd.core.ledger.validation import validate_value
+from bankd.errors import Code, ProtocolError, Refusal
+from bankd.pb import dry_run_pb2 as pb
+from bankd.pb.bank_pb2 import ReadOptions
+from bankd.types import (
+    BATCH_TRANSFERS_MAX,
+    CURRENCIES_MAX,
+    DRY_RUN_CALLS_MAX,
+    DRY_RUN_KEYS_MAX,
+    AccountId,
+    AccountState,
+    Currency,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TxId,
+)
+from bankd.wire.methods import Method
+from bankd.wire.protobuf import known, parse, to_value
+from bankd.wire.transactions import currency_message
+
+METHODS: Final[Mapping[type[Write], Method]] = {
+    CreateAccount: Method.CREATE_ACCOUNT,
+    SubmitTransfers: Method.SUBMIT_TRANSFERS,
+    SubmitTransactions: Method.SUBMIT_TRANSACTIONS,
+}
+VALUE_BYTES_MAX: Final = 4096  # of a carried account, row or request; the longest row takes 2.5 KiB
+
+_CURRENCY_BYTES_MAX: Final = 32  # of one in a carried value
+_STATES: Final = {state.value: state for state in AccountState}
+_REASONS: Final = {reason.value: reason for reason in Reason}
+_ANSWERS: Final = {answer.value: answer for answer in RequestAnswer}
+_TOO_LARGE: Final = Refusal(
+    Code.INVALID_ARGUMENT,
+    "BATCH_TOO_LARGE",
+    f"one request for a dry run has at most {DRY_RUN_CALLS_MAX} calls, with {BATCH_TRANSFERS_MAX} transfers or "
+    f"{BATCH_TRANSFERS_MAX // LEG_WEIGHT} legs in all, and keeps and carries {DRY_RUN_KEYS_MAX} keys (send several)",
+)
+
+
+def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Write | Refusal]) -> DryRun | Refusal:
+    """Return the query, or why the request or one of its calls is refused. Raises ProtocolError."""
+    if len(request.calls) > DRY_RUN_CALLS_MAX or max(len(request.keep), len(request.carried)) > DRY_RUN_KEYS_MAX:
+        return _TOO_LARGE
+    commands: list[Write] = []
+    room = BATCH_TRANSFERS_MAX
+    for call in request.calls:
+        if (field := call.WhichOneof("body")) is None:
+            raise ProtocolError("a call of this dry run is empty, or of a kind that this node does not know")
+        if isinstance(command := read_call(Method[field.upper()], getattr(call, field)), Refusal):
+            return command
+        if (room := room - weight(command)) < 0:
+            return _TOO_LARGE
+        commands.append(command)
+    return DryRun(commands, LogIndex(request.at_index), _decode_carried(request.carried), Names.of_keys(request.keep))
+
+
+def encode_dry_run(query: DryRun, done: DryRunDone, write_answer: Callable[[Outcome], bytes]) -> bytes:
+    response = pb.Response(index=done.index, denied=query.is_denied, carried=dict(_carried_values(done.kept)))
+    for command, outcome in zip(query.commands, done.outcomes, strict=True):
+        if isinstance(outcome, RequestConflict):
+            response.answers.add(differs=outcome.differs)
+        else:
+            setattr(response.answers.add(), METHODS[type(command)].name.lower(), write_answer(outcome))
+    return response.SerializeToString()
+
+
+def encode_dry_request(
+    calls: Iterable[tuple[Method, bytes]],
+    read: ReadOptions,
+    at_index: int,
+    keep: Iterable[str],
+    carried: Mapping[str, bytes],
+) -> bytes:
+    request = pb.Request(read=read, at_index=at_index, keep=keep, carried=carried)
+    for method, body in calls:
+        setattr(request.calls.add(), method.name.lower(), body)
+    return request.SerializeToString(deterministic=True)
+
+
+class DryResponse(NamedTuple):
+    answers: list[bytes | RequestConflict]  # the body of each real answer
+    log_index: LogIndex
+    is_denied: bool
+    carried: Mapping[str, bytes]
+
+
+def decode_dry_response(body: bytes, methods: Sequence[Method]) -> DryResponse:
+    """Decode the answer to a dry run of such calls. Raises ProtocolError if it is none."""
+    response = parse(pb.Response, body)
+    if len(response.answers) != len(methods):
+        raise ProtocolError(f"{len(response.answers)} answers to {len(methods)} calls")
+    answers: list[bytes | RequestConflict] = []
+    for method, answer in zip(methods, response.answers, strict=True):
+        if answer.WhichOneof("body") == (field := method.name.lower()):
+            answers.append(getattr(answer, field))
+        elif method is Method.CREATE_ACCOUNT and answer.differs:
+            answers.append(RequestConflict(tuple(answer.differs)))
+        else:
+            raise ProtocolError(f"a dry run has no answer to {field}")
+    return DryResponse(answers, LogIndex(response.index), response.denied, response.carried)
+
+
+def _carried_values(kept: Excerpt) -> Iterator[tuple[str, bytes]]:
+    if kept.currencies:
+        yield CURRENCIES_KEY, pb.Currencies(currencies=map(currency_message, kept.currencies)).SerializeToString()
+    for account, record in kept.accounts.items():
+        yield ACCOUNT_KEY + account, _encode_account(record)
+    for tx_id, row in kept.rows.items():
+        yield ROW_KEY + tx_id, _encode_row(row)
+    for request_id, (account_id, balance, answer, index) in kept.requests.items():
+        opening = pb.Opening(account=account_id, initial_balance=balance, answer=answer, index=index)
+        yield REQUEST_KEY + request_id, opening.SerializeToString()
+
+
+def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
+    """Raises ProtocolError: a value is not one that a node has written."""
+    currencies = _decode_currencies(values[CURRENCIES_KEY]) if CURRENCIES_KEY in values else ()
+    codes = {"", *[currency.code for currency in currencies]}
+    names = Names.of_keys(values)
+
+    def parsed(message_class: Any, key: str, ids: Iterable[Any]) -> Iterator[tuple[Any, Any]]:
+        for id_ in ids:
+            _require(len(value := values[key + id_]) <= VALUE_BYTES_MAX)
+            yield id_, parse(message_class, value)
+
+    return Excerpt(
+        currencies,
+        {id_: _decode_account(one, codes) for id_, one in parsed(pb.Account, ACCOUNT_KEY, names.accounts)},
+        {id_: _decode_row(id_, one) for id_, one in parsed(pb.Row, ROW_KEY, names.rows)},
+        {id_: _decode_opening(one) for id_, one in parsed(pb.Opening, REQUEST_KEY, names.requests)},
+    )
+
+
+def _decode_currencies(value: bytes) -> tuple[Currency, ...]:
+    _require(len(value) <= _CURRENCY_BYTES_MAX * CURRENCIES_MAX)
+    messages = parse(pb.Currencies, value).currencies
+    _require(0 < len(messages) <= CURRENCIES_MAX)
+    default, *others = currencies = tuple([to_value(Currency, one) for one in messages])
+    _require(default.is_default and all(one.code and not one.is_default for one in others))
+    _require(len({one.code for one in currencies}) == len(currencies))
+    return currencies
+
+
+def _encode_account(account: AccountCopy) -> bytes:
+    message = pb.Account()  # with keywords it takes twice as long
+    message.balance, message.currency, bounds, message.labels = account
+    if bounds is not DEFAULT_BOUNDS:
+        message.floor, message.ceiling, message.state = bounds.floor, bounds.ceiling, bounds.state
+    return message.SerializeToString()
+
+
+def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
+    _require(message.currency in codes)
+    bounds = DEFAULT_BOUNDS
+    if message.state:
+        bounds = make_bounds(message.floor, message.ceiling, known(_STATES, message.state, "carried state"))
+    return message.balance, message.currency, bounds, message.labels
+
+
+def _encode_row(row: RecordedRow) -> bytes:
+    record = row.record
+    return pb.Row(
+        source=record.source,
+        target=record.target,
+        amount=record.amount,
+        reason=record.reason,
+        index=record.index,
+        time_ns=record.time_ns,
+        available=record.available,
+        missing=record.missing,
+        texts={name: value for name, value in record.optional.items() if isinstance(value, str)},
+        numbers={name: int(value) for name, value in record.optional.items() if isinstance(value, int)},
+        reversed=row.returned,
+        reversals=row.reversals,
+    ).SerializeToString()
+
+
+def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
+    values: dict[str, Any] = {**message.texts, **message.numbers}
+    for name, value in values.items():
+        column = known(STORED, name, "carried column")
+        _require(column.kind.is_number == isinstance(value, int) and validate_value(column, value) is None)
+    _require(0 <= message.reversed <= message.amount)
+    _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
+    reason = known(_REASONS, message.reason, "carried reason")
+    record = TransferRecord(
+        tx_id,
+        AccountId(message.source),
+        AccountId(message.target),
+        message.amount,
+        reason.status,
+        LogIndex(message.index),
+        TimeNs(message.time_ns),
+        message.available if message.HasField("available") else None,
+        values,
+        missing=tuple(map(AccountId, message.missing)),
+        reason=reason,
+    )
+    return RecordedRow(record, message.reversed, message.reversals)
+
+
+def _decode_opening(message: pb.Opening) -> Opening:
+    return message.account, message.initial_balance, known(_ANSWERS, message.answer, "carried answer"), message.index
+
+
+def _require(is_true: bool) -> None:
+    if not is_true:
+        raise ProtocolError("a carried value is not one that a node has returned")
