@@ -149,6 +149,20 @@ def test_the_program_in_its_readme_pays_once_though_it_is_run_twice(gateway_addr
         assert run_example("example", folder, gateway_address) == "COMMITTED_OK 3000n\n"
 
 
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.usefixtures("typescript")
+def test_it_makes_transactions_and_the_checkout_in_its_readme_pays_once(tmp_path):
+    """They add currencies and list all rows, so they get a bank of their own."""
+    with LocalCluster(tmp_path, name="main", nodes=1, grpc=True) as cluster:
+        cluster.start()
+        [address] = cluster.grpc_addresses.values()
+        run("node", "--test", "build/transactions.test.mjs", BANK_GATEWAY=address)
+        for folder in (tmp_path / "first", tmp_path / "second"):
+            folder.mkdir()
+            assert run_example("example_checkout", folder, address) == "[ 'order-7#1', 'order-7#2' ] 9700n\n"
+
+
 @pytest.mark.usefixtures("typescript")
 def test_an_invalid_transfer_of_many_fails_alone(bank, gateway_address, name):
     source, target = f"{name}-a", f"{name}-b"

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { inspect, types } from 'node:util';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { ReadMode as Mode, ReadOptionsSchema, TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
-import type { Row, TransferRequest } from './results.js';
+import type { Labels, Row, TransferRequest } from './results.js';
 
 /**
  * How fresh a read must be. `'linearizable'` reflects every write that was acknowledged before. The others are answered by any node, at once:
@@ -24,15 +24,18 @@ const TIME_NS_MAX = 2n ** 64n - 1n;
 const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\]/;
 
 // Of a transfer, and of a result. That may be sent again as it is: its id is the same.
-const TRANSFER_FIELDS: Fields<TransferRequest> = { from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false };
+const TRANSFER_FIELDS: Fields<TransferRequest> = {
+  from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false,
+  currency: false, valueDate: true, labels: true, upTo: false, sweep: false, force: false,
+};
 const RESULT_FIELDS: readonly string[] = [
   'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
+  'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings',
 ];
 
 /** Returns `value`, an object without other fields than these. A misspelt one would count as left out. */
 export function withFields<T extends object>(name: string, value: T, fields: Fields<T>, ignored: readonly string[] = []): T {
-  if (typeof value !== 'object' || value === null) throw new TypeError(`${name} must be an object, not ${shown(value)}`);
-  for (const field in value) {
+  for (const field in object(name, value)) {
     if (!Object.hasOwn(fields, field) && !ignored.includes(field)) {
       throw new TypeError(`${name} cannot have a field "${field}". It can have: ${Object.keys(fields).join(', ')}`);
     }
@@ -45,11 +48,39 @@ export function withFields<T extends object>(name: string, value: T, fields: Fie
   return value;
 }
 
+export function object<T>(name: string, value: T): T & object {
+  if (typeof value !== 'object' || value === null) throw new TypeError(`${name} must be an object, not ${shown(value)}`);
+  return value;
+}
+
 export function text(name: string, value: unknown): string {
   if (typeof value !== 'string') throw new TypeError(`${name} must be a string, not ${shown(value)}`);
   // They have no bytes in UTF-8: two different ids would be sent as the same one.
   if (/\p{Surrogate}/u.test(value)) throw new TypeError(`${name} has half of a surrogate pair`);
   return value;
+}
+
+/** A day, or '' for none. The bank knows which days exist. */
+export function day(name: string, value: unknown): string {
+  if (types.isDate(value)) throw new TypeError(`${name} must be a string such as '2026-11-30', not a Date, whose day depends on a time zone`);
+  return text(name, value);
+}
+
+/** Returns a copy. With `mayRemove` a value may be null, which becomes ''. */
+export function labels(name: string, value: unknown, mayRemove = false): Labels {
+  // A Map has no entries that `Object.entries` would find, so its labels would be dropped.
+  if (Symbol.iterator in object(name, value)) throw new TypeError(`${name} must be an object such as { tier: 'gold' }, not ${shown(value)}`);
+  const pairs = Object.entries(value as object);
+  if (pairs.some(([key]) => key === '__proto__')) throw new RangeError(`${name} cannot have the key __proto__, which objects do not keep`);
+  return Object.fromEntries(pairs.map(([key, one]) => [text(`a key of ${name}`, key), one === null && mayRemove ? '' : text(`label ${shown(key)}`, one)]));
+}
+
+/** Returns the check for a value that must be one of these. */
+export function oneOf<T extends string>(known: readonly T[]): (name: string, value: unknown) => T {
+  return (name, value) => {
+    if (!known.includes(value as T)) throw new TypeError(`${name} must be one of ${known.join(', ')}, not ${shown(value)}`);
+    return value as T;
+  };
 }
 
 /** The id of a new write. */
@@ -110,24 +141,33 @@ export function statuses(name: string, value: unknown): Status[] {
 /** The id is made here, once, so every try has the same one. */
 export function row(transfer: TransferRequest): Row {
   const fields = withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
-  const { from, to, amount, txId = makeId(), memo = '', reference = '', reverses = '' } = fields;
+  const { from, to, amount, txId = makeId(), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
+  const { labels: given = {}, upTo = false, sweep = false, force = false } = fields;
+  const { asked } = fields as { asked?: unknown }; // in a result with `upTo`, the amount is what it moved
   return {
     txId: newId('txId', txId),
     from: text('from', from),
     to: text('to', to),
-    amount: money('amount', amount),
+    amount: money('amount', (upTo && asked) || amount),
     memo: text('memo', memo),
     reference: text('reference', reference),
     reverses: text('reverses', reverses),
+    currency: text('currency', currency),
+    valueDate: day('valueDate', valueDate),
+    labels: labels('labels', given),
+    upTo: flag('upTo', upTo),
+    sweep: flag('sweep', sweep),
+    force: flag('force', force),
   };
 }
 
-export function rows(transfers: Iterable<TransferRequest>): Row[] {
+/** Returns all of them, each checked by `one`. */
+export function many<T, Checked>(name: string, values: Iterable<T>, one: (value: T) => Checked): Checked[] {
   // Array.from makes an empty array of a promise, or of one transfer: nothing would be paid, without an error.
-  if (typeof transfers !== 'object' || transfers === null || !(Symbol.iterator in transfers)) {
-    throw new TypeError(`transfers must be an array or another iterable, not ${shown(transfers)}`);
+  if (typeof values !== 'object' || values === null || !(Symbol.iterator in values)) {
+    throw new TypeError(`${name} must be an array or another iterable, not ${shown(values)}`);
   }
-  return Array.from(transfers, row);
+  return Array.from(values, (value) => one(value));
 }
 
 export function readOptions(read: ReadMode = 'linearizable'): MessageInitShape<typeof ReadOptionsSchema> {

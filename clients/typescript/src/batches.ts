@@ -1,4 +1,4 @@
-/** Many transfers in one request: columns of equal length, and an answer of one byte for each row. */
+/** Many writes in one request. Transfers travel as columns of equal length, and get an answer of one byte for each row. */
 
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from './calls.js';
@@ -6,15 +6,64 @@ import { BankError, InvalidArgumentError, toError } from './errors.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, SubmitTransfersRequestSchema, type TransferDetail } from './pb/bankd/pb/ledger_pb.js';
+import { idConflict } from './refusals.js';
 import { toTransfer, type Row, type SentTransfer } from './results.js';
+import { sendTransactions, type Asked } from './transactions.js';
 
 /** A transfer that moved money, or one that did not, with the error that `transfer` would have thrown. */
 export type TransferResult = (SentTransfer & { readonly error?: undefined }) | (Row & { readonly ok: false; readonly error: BankError });
 
 const ID_CONFLICT = 255; // in place of a TransferStatus
+const BATCH_ROWS = 1000; // transfers, or legs
 
-export async function sendBatch(caller: Caller, rows: readonly Row[], options: CallOptions): Promise<TransferResult[]> {
-  if (rows.length === 0) return [];
+type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };
+
+/** Send writes in requests of BATCH_ROWS, one after the other, and return a result for each. `size` counts the rows of one. */
+export async function inBatches<Asked extends { readonly txId: string }, Result>(
+  all: readonly Asked[],
+  size: (one: Asked) => number,
+  send: (batch: readonly Asked[]) => Promise<Result[]>,
+  { signal }: CallOptions,
+): Promise<(Result | Failed<Asked>)[]> {
+  const sendBatch = async (batch: readonly Asked[]): Promise<(Result | Failed<Asked>)[]> => {
+    try {
+      return batch.length === 0 ? [] : await send(batch);
+    } catch (error) {
+      if (!(error instanceof BankError) && error !== signal?.reason) throw error; // a wrong option
+      const failed = (one: Asked) => ({ ...one, ok: false as const, error: ofRow(error, one.txId) });
+      const number = error instanceof InvalidArgumentError ? Number(error.metadata['row']) : NaN;
+      const invalid = batch[number];
+      if (invalid === undefined) return batch.map(failed);
+      // The gateway did nothing of the request, because of this one alone.
+      const results = await sendBatch(batch.filter((one) => one !== invalid));
+      results.splice(number, 0, failed(invalid));
+      return results;
+    }
+  };
+  const results: (Result | Failed<Asked>)[] = [];
+  while (results.length < all.length) {
+    let end = results.length + 1;
+    for (let rows = size(all[end - 1]!); end < all.length && (rows += size(all[end]!)) <= BATCH_ROWS; ) end++;
+    results.push(...(await sendBatch(all.slice(results.length, end))));
+  }
+  return results;
+}
+
+/** Whether a transfer must be sent as a transaction with one leg. In another call, an older gateway would drop these fields. */
+export function needsTransaction({ currency, valueDate, labels, upTo, sweep, force }: Row): boolean {
+  return upTo || sweep || force || currency !== '' || valueDate !== '' || Object.keys(labels).length > 0;
+}
+
+/** Send one request. It rejects only if it fails as a whole. */
+export async function sendTransfers(caller: Caller, rows: readonly Row[], options: CallOptions): Promise<TransferResult[]> {
+  if (rows.some(needsTransaction)) {
+    const asked = rows.map(({ txId, memo, reference, valueDate, labels, ...leg }): Asked => {
+      return { txId, memo, reference, valueDate, labels, legs: [{ kind: 'transfer', ...leg }] };
+    });
+    return (await sendTransactions(caller, asked, options)).map((done, number) =>
+      done.ok ? ({ ...done.legs[0]!, repeated: done.repeated } as TransferResult) : { ...rows[number]!, ok: false, error: done.error },
+    );
+  }
   const request = create(SubmitTransfersRequestSchema, {
     clientTxIds: rows.map((row) => row.txId),
     sources: rows.map((row) => row.from),
@@ -24,24 +73,11 @@ export async function sendBatch(caller: Caller, rows: readonly Row[], options: C
     references: sparse(rows.map((row) => row.reference)),
     reverses: sparse(rows.map((row) => row.reverses)),
   });
-  try {
-    const { index, timeNs, outcomes, details } = await caller.call(LedgerService.method.submitTransfers, request, options, {
-      client_tx_id: rows[0]!.txId,
-    });
-    const byRow = new Map(details.map((detail) => [detail.row, detail]));
-    return rows.map((row, number) => toResult(row, outcomes[number] ?? Status.UNKNOWN, index, timeNs, byRow.get(number)));
-  } catch (error) {
-    if (!(error instanceof BankError) && error !== options.signal?.reason) throw error; // a wrong option
-    const number = error instanceof InvalidArgumentError ? Number(error.metadata['row']) : NaN;
-    const invalid = rows[number];
-    if (invalid !== undefined) {
-      // The gateway did nothing of the request, because of this row alone.
-      const results = await sendBatch(caller, rows.filter((row) => row !== invalid), options);
-      results.splice(number, 0, { ...invalid, ok: false, error: ofRow(error, invalid) });
-      return results;
-    }
-    return rows.map((row) => ({ ...row, ok: false, error: ofRow(error, row) }));
-  }
+  const { index, timeNs, outcomes, details } = await caller.call(LedgerService.method.submitTransfers, request, options, {
+    client_tx_id: rows[0]!.txId,
+  });
+  const byRow = new Map(details.map((detail) => [detail.row, detail]));
+  return rows.map((row, number) => toResult(row, outcomes[number] ?? Status.UNKNOWN, index, timeNs, byRow.get(number)));
 }
 
 /** A column that no row uses is left out: a cluster of an older version refuses it. */
@@ -50,25 +86,20 @@ function sparse(column: string[]): string[] {
 }
 
 function toResult(row: Row, outcome: number, index: bigint, timeNs: bigint, detail?: TransferDetail): TransferResult {
-  if (outcome === ID_CONFLICT) {
-    const differs = detail?.differs ?? [];
-    const message = `id ${row.txId} is recorded with other fields: ${differs.join(', ')}`;
-    const metadata = { client_tx_id: row.txId, differs: differs.join(',') };
-    return { ...row, ok: false, error: toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata }) };
-  }
+  if (outcome === ID_CONFLICT) return { ...row, ok: false, error: idConflict(row.txId, detail?.differs ?? []) };
   const { error, ...transfer } = toTransfer(row, { index, timeNs, ...detail, status: outcome });
   return error === undefined ? { ...transfer, repeated: detail?.repeated ?? false } : { ...row, ok: false, error };
 }
 
 /** The error of a whole request, with the id of one of its rows. */
-function ofRow(error: unknown, row: Row): BankError {
+function ofRow(error: unknown, txId: string): BankError {
   if (!(error instanceof BankError)) {
-    const message = 'the call was aborted; this transfer was not sent';
-    return toError({ code: 'CANCELLED', reason: 'ABORTED', message, retryable: true, metadata: { client_tx_id: row.txId } }, error);
+    const message = 'the call was aborted; this write was not sent';
+    return toError({ code: 'CANCELLED', reason: 'ABORTED', message, retryable: true, metadata: { client_tx_id: txId } }, error);
   }
   const { code, reason, retryable, cause } = error;
   // The gateway counts the rows of one request, which the caller does not see.
-  const message = error.message.replace(/^row \d+: /, '');
+  const message = error.message.replace(/^(row|transaction) \d+: /, '');
   const { row: _row, ...metadata } = error.metadata;
-  return toError({ code, reason, message, retryable, metadata: { ...metadata, client_tx_id: row.txId } }, cause);
+  return toError({ code, reason, message, retryable, metadata: { ...metadata, client_tx_id: txId } }, cause);
 }

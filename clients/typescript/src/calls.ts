@@ -6,12 +6,19 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DescMessage, DescMethodUnary, MessageShape } from '@bufbuild/protobuf';
+import { create, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
 import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
 import { Failure, outcomeUnknown, toError, type BankError, type Code } from './errors.js';
 import { Gateways } from './gateways.js';
 import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseSignal, parseTimeout, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
+import { ReadMode } from './pb/bankd/pb/bank_pb.js';
+import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
+
+export interface Limits extends CallOptions {
+  /** The request has a condition that came with transactions. An older gateway or node would ignore it, and list the wrong things. */
+  hasNewCondition?: boolean;
+}
 
 /** The id of a write, under the name that it has in errors. */
 export type WriteId = { readonly client_tx_id: string } | { readonly request_id: string };
@@ -21,6 +28,8 @@ const DELAY_MS_MAX = 250;
 const TRY_MS_MIN = 1000;
 // True whatever earlier tries did: the ledger's answer to this id, or a fault in the request itself.
 const DEFINITE: ReadonlySet<Code> = new Set(['INVALID_ARGUMENT', 'ALREADY_EXISTS', 'NOT_FOUND']);
+// Only a program that knows transactions answers this, and any node may.
+const PROBE = create(ListCurrenciesRequestSchema, { read: { mode: ReadMode.STALE } });
 
 export class Caller {
   readonly #gateways: Gateways;
@@ -47,7 +56,7 @@ export class Caller {
   async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageShape<I>,
-    options: CallOptions,
+    options: Limits,
     id?: WriteId,
   ): Promise<MessageShape<O>> {
     const call = this.#run(method, request, options, id);
@@ -62,7 +71,7 @@ export class Caller {
   async #run<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageShape<I>,
-    { timeoutMs = this.timeoutMs, signal }: CallOptions,
+    { timeoutMs = this.timeoutMs, signal, hasNewCondition = false }: Limits,
     id: WriteId | undefined,
   ): Promise<MessageShape<O>> {
     const end = performance.now() + parseTimeout(timeoutMs);
@@ -74,10 +83,10 @@ export class Caller {
       if (signal?.aborted) throw aborted(signal, unknown ? id : undefined);
       const gateway = this.#gateways.current;
       const metadata = this.#metadata();
-      const answer =
-        metadata instanceof Failure
-          ? metadata
-          : await gateway.call(method, request, metadata, { timeoutMs: this.#tryMs(end - performance.now()), signal });
+      const ask = async <Q extends DescMessage, A extends DescMessage>(called: DescMethodUnary<Q, A>, message: MessageShape<Q>) =>
+        metadata instanceof Failure ? metadata : gateway.call(called, message, metadata.clone(), { timeoutMs: this.#tryMs(end - performance.now()), signal });
+      const probe = hasNewCondition ? await ask(LedgerService.method.listCurrencies, PROBE) : undefined;
+      const answer = probe instanceof Failure ? probe : await ask(method, request);
       if (!(answer instanceof Failure)) return unknown ? withoutRepeats(answer) : answer;
       unknown ||= id !== undefined && answer.mayBeDone;
       if (signal?.aborted) continue;
@@ -111,7 +120,8 @@ export class Caller {
 
 /** The answer to a write whose earlier try may have taken effect. What that try has recorded is no repeat to the caller. */
 function withoutRepeats<T extends object>(answer: T): T {
-  const rows: object[] = 'details' in answer && Array.isArray(answer.details) ? answer.details : [];
+  const { details, outcomes } = answer as { details?: unknown; outcomes?: unknown };
+  const rows: object[] = [details, outcomes].filter(Array.isArray).flat();
   for (const part of [answer, ...rows]) {
     if ('repeated' in part) part.repeated = false;
   }
@@ -125,7 +135,8 @@ function isTimeout({ cause }: Failure): boolean {
 /** The error of a call that is not tried again. */
 function final({ refusal, cause }: Failure, unknown: boolean, id: WriteId | undefined): BankError {
   if (unknown && !DEFINITE.has(refusal.code)) return outcomeUnknown(refusal.message, cause, id);
-  return toError(refusal, cause);
+  if (refusal.code !== 'UNIMPLEMENTED') return toError(refusal, cause);
+  return toError({ ...refusal, message: `${refusal.message} (the gateway or node may run an older program, which does not know all of this call)` }, cause);
 }
 
 function aborted(signal: AbortSignal, unknownId: WriteId | undefined): unknown {

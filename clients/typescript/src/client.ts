@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
-import { sendBatch, type TransferResult } from './batches.js';
+import { inBatches, needsTransaction, sendTransfers, type TransferResult } from './batches.js';
 import { Caller } from './calls.js';
 import {
   ACCOUNTS_FIELDS,
@@ -13,22 +13,42 @@ import {
   CREATE_FIELDS,
   READ_FIELDS,
   splitSuffix,
+  SUM_FIELDS,
+  toKinds,
   toQuery,
+  toSelection,
   TRANSFERS_FIELDS,
   TRANSFERS_PAGE_FIELDS,
+  WRITE_FIELDS,
   type AccountConditions,
   type ChangeConditions,
   type CreateAccountOptions,
   type ReadCallOptions,
+  type SumConditions,
   type TransferConditions,
+  type WriteOptions,
 } from './conditions.js';
-import { BankError, outcomeUnknown, toError, unreadable } from './errors.js';
+import { AccountTakenError, BankError, outcomeUnknown, toError, unreadable } from './errors.js';
+import { legs, type CurrencyFields, type Leg, type UpdateFields } from './legs.js';
 import { CALL_FIELDS, parseTimeout, type BankClientOptions, type CallOptions } from './options.js';
 import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
-import { GetAccountRequestSchema, LedgerService, ListAccountsRequestSchema, ListChangesRequestSchema, ListTransfersRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import {
+  GetAccountRequestSchema,
+  GetTransactionRequestSchema,
+  LedgerService,
+  ListAccountsRequestSchema,
+  ListChangesRequestSchema,
+  ListCurrenciesRequestSchema,
+  ListTransfersRequestSchema,
+  SumBalancesRequestSchema,
+} from './pb/bankd/pb/ledger_pb.js';
+import {
+  commonFields,
+  inCurrency,
+  NO_CEILING,
   toAccount,
   toChange,
+  toCurrency,
   toListed,
   toTransfer,
   type Account,
@@ -37,19 +57,30 @@ import {
   type Balance,
   type Change,
   type ChangesPage,
+  type Currency,
   type ListedTransfer,
   type OpenedAccount,
   type RecordedTransfer,
   type SentTransfer,
+  type Sums,
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
+import {
+  checkTransaction,
+  reversingLegs,
+  sendTransactions,
+  toRecorded,
+  type RecordedTransaction,
+  type SentTransaction,
+  type TransactionRequest,
+  type TransactionResult,
+} from './transactions.js';
 
 const WAIT_MS = 5000; // for a change, in one call
 const RETRY_MS = 500; // after a failure that took all the time of a call
 const WAIT_MS_MAX = 30_000;
 const PAGE_SIZE = 1000;
-const BATCH_ROWS = 1000;
 
 /**
  * A client of one cluster, through its gateways. Make one and share it: it holds one connection to the gateway that it uses, and goes to
@@ -76,7 +107,17 @@ export class BankClient {
    * Rejects with an `AccountExistsError` if another request opened the account.
    */
   async createAccount(account: string, options: CreateAccountOptions = {}): Promise<OpenedAccount> {
-    const { initialBalance = 0n, requestId = check.makeId(), ...limits } = check.withFields('options', options, CREATE_FIELDS);
+    const { initialBalance = 0n, requestId = check.makeId(), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
+    const limits = { timeoutMs, signal };
+    const leg = legs.open(account, settings);
+    const { currency, labels = {}, ...others } = settings;
+    if (currency || Object.keys({ ...labels, ...others }).length > 0) {
+      if (initialBalance !== 0n) throw new TypeError('an account with a currency or settings has no initialBalance: transfer it from an account with NO_FLOOR');
+      const { index, repeated } = await this.#submitLeg(leg, { ...limits, txId: requestId }).catch((error: unknown) => {
+        throw error instanceof AccountTakenError ? openedBefore(account, '') : error;
+      });
+      return { index, repeated };
+    }
     const request = create(CreateAccountRequestSchema, {
       account: { id: check.text('account', account) },
       initialBalance: check.money('initialBalance', initialBalance),
@@ -90,19 +131,66 @@ export class BankClient {
     const repeatNote = repeated ? ` (recorded at index ${index}, nothing moved now)` : '';
     throw limitExceeded
       ? toError({ code: 'FAILED_PRECONDITION', reason: 'LIMIT_EXCEEDED', message: message + repeatNote, retryable: false, metadata })
-      : toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message: `${account} was opened before, by another request${repeatNote}`, retryable: false, metadata });
+      : openedBefore(account, repeatNote);
+  }
+
+  /** Change the settings that are named, in a transaction of one `legs.update`. It rejects as `submit` does. */
+  async updateAccount(account: string, settings: UpdateFields, options: WriteOptions = {}): Promise<SentTransaction> {
+    return this.#submitLeg(legs.update(account, settings), options);
+  }
+
+  /**
+   * Close an account. With `sweepTo`, the same transaction first moves the balance to that account, and `legs[0].amount` says how much that was.
+   * Rejects with an `AccountNotEmptyError` if the balance is not 0 even then, and otherwise as `submit` does.
+   */
+  async closeAccount(account: string, options: WriteOptions & { sweepTo?: string } = {}): Promise<SentTransaction> {
+    const { sweepTo, timeoutMs, signal, ...id } = check.withFields('options', options, { ...WRITE_FIELDS, sweepTo: false });
+    const left = this.#countdown({ timeoutMs, signal });
+    const steps = [legs.update(account, { state: 'closed' })];
+    if (sweepTo !== undefined) {
+      const { currency } = await this.getBalance(account, left());
+      steps.unshift(legs.transfer({ from: account, to: sweepTo, amount: NO_CEILING, currency, upTo: true, sweep: true }));
+    }
+    return this.submit({ legs: steps, ...id }, left());
+  }
+
+  /** Add a currency, in a transaction of one `legs.currency`. Adding it exactly as the bank has it succeeds, and changes nothing. */
+  async addCurrency(code: string, fields: CurrencyFields, options: WriteOptions = {}): Promise<SentTransaction> {
+    return this.#submitLeg(legs.currency(code, fields), options);
+  }
+
+  /** The default currency, whose code may be empty, and then the others as they were added. */
+  async listCurrencies(options: ReadCallOptions = {}): Promise<Currency[]> {
+    const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
+    const request = create(ListCurrenciesRequestSchema, { read: check.readOptions(read) });
+    return (await this.#caller.call(LedgerService.method.listCurrencies, request, limits)).currencies.map(toCurrency);
+  }
+
+  /** The sum of some or all balances, for each currency, at one place in the log. */
+  async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
+    const { read, timeoutMs, signal } = check.withFields('conditions', conditions, SUM_FIELDS);
+    const request = create(SumBalancesRequestSchema, { ...toSelection(conditions), read: check.readOptions(read) });
+    const { sums, index } = await this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal });
+    return {
+      sums: sums.map(({ currency, balance, accounts }) => {
+        if (currency === undefined) throw unreadable('currency');
+        return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts) };
+      }),
+      index,
+    };
   }
 
   /** One balance. Rejects with an `AccountNotFoundError`. */
   async getBalance(account: string, options: ReadCallOptions = {}): Promise<Balance> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetBalanceRequestSchema, { account: { id: check.text('account', account) }, read: check.readOptions(read) });
-    const { balance, index, ageMs } = await this.#caller.call(BankService.method.getBalance, request, limits);
+    const found = await this.#caller.call(BankService.method.getBalance, request, limits);
+    const { balance, index, ageMs } = found;
     if (balance === undefined) throw unreadable('balance');
-    return { balance, index, ageMs: Number(ageMs) };
+    return { balance, index, ageMs: Number(ageMs), ...inCurrency(found) };
   }
 
-  /** One account with its opening data. Rejects with an `AccountNotFoundError`. */
+  /** One account with its settings and its opening data. Rejects with an `AccountNotFoundError`. */
   async getAccount(account: string, options: ReadCallOptions = {}): Promise<Account & AsOf> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetAccountRequestSchema, { account: { id: check.text('account', account) }, read: check.readOptions(read) });
@@ -136,15 +224,16 @@ export class BankClient {
    * first page as `atIndex`. A node of an older version ignores `atIndex`, and answers with another `index`.
    */
   async getAccountsPage(conditions: AccountConditions & { limit?: number | undefined; atIndex?: bigint | undefined } = {}): Promise<AccountsPage> {
-    const { after = '', system = false, limit = 100, atIndex = 0n, read, ...limits } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
+    const { after = '', limit = 100, atIndex = 0n, read, timeoutMs, signal } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
     const request = create(ListAccountsRequestSchema, {
       after: check.text('after', after),
-      system: check.flag('system', system),
+      ...toSelection(conditions),
       limit: check.limit(limit),
       atIndex: check.logIndex('atIndex', atIndex),
       read: check.readOptions(read),
     });
-    const page = await this.#caller.call(LedgerService.method.listAccounts, request, limits);
+    const hasNewCondition = request.prefix !== '' || Object.keys(request.labels).length > 0;
+    const page = await this.#caller.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition });
     const accounts = page.accounts.map(toAccount);
     const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
     return { accounts, more: page.more, nextAfter, index: page.index, ageMs: Number(page.ageMs) };
@@ -181,7 +270,8 @@ export class BankClient {
       withSuffix: true,
       read: check.readOptions(read),
     });
-    const page = await this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal });
+    const hasNewCondition = [request.kinds, request.reference, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
+    const page = await this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition });
     const { transfers, nextPageToken, index, ageMs, balance } = page;
     return { transfers: transfers.map(toListed), nextPageToken, index, ageMs: Number(ageMs), balance };
   }
@@ -224,11 +314,12 @@ export class BankClient {
       afterSuffix: suffix,
       withSuffix: true,
       limit: check.limit(limit),
+      kinds: toKinds(conditions.kinds),
       waitMs: check.whole('waitMs', waitMs, 0, WAIT_MS_MAX),
       read: check.readOptions(read),
     });
     // Twice: one try may only take a half, if there are several gateways.
-    const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal };
+    const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal, hasNewCondition: request.kinds.length > 0 };
     const { changes, position, more, index, ageMs } = await this.#caller.call(LedgerService.method.listChanges, request, limits);
     return { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
   }
@@ -241,9 +332,14 @@ export class BankClient {
    */
   async transfer(transfer: TransferRequest, options: CallOptions = {}): Promise<SentTransfer> {
     const asked = check.row(transfer);
-    const { txId, from, to, ...rest } = asked;
-    const request = create(TransferRequestSchema, { ...rest, from: { id: from }, to: { id: to }, clientTxId: { id: txId } });
     const limits = check.withFields('options', options, CALL_FIELDS);
+    if (needsTransaction(asked)) {
+      const [result] = await sendTransfers(this.#caller, [asked], limits);
+      if (result!.error !== undefined) throw result!.error;
+      return result!;
+    }
+    const { txId, from, to, amount, memo, reference, reverses } = asked;
+    const request = create(TransferRequestSchema, { from: { id: from }, to: { id: to }, clientTxId: { id: txId }, amount, memo, reference, reverses });
     const answer = await this.#caller.call(BankService.method.transfer, request, limits, { client_tx_id: txId });
     const done = toTransfer(asked, answer);
     if (done.error !== undefined) throw done.error;
@@ -255,28 +351,95 @@ export class BankClient {
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
-    const rows = check.rows(transfers);
+    const rows = check.many('transfers', transfers, check.row);
     const limits = check.withFields('options', options, CALL_FIELDS);
-    const results: TransferResult[] = [];
-    while (results.length < rows.length) {
-      results.push(...(await sendBatch(this.#caller, rows.slice(results.length, results.length + BATCH_ROWS), limits)));
-    }
-    return results;
+    return inBatches(rows, () => 1, (batch) => sendTransfers(this.#caller, batch, limits), limits);
   }
 
-  /** The recorded transfer, also a refused one. `null`: nothing is recorded with this id as of now. */
+  /** The recorded transfer, also a refused one. `null`: nothing is recorded with this id as of now. Other rows are a `NotATransferError`. */
   async getTransferStatus(txId: string, options: ReadCallOptions = {}): Promise<RecordedTransfer | null> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetTransferStatusRequestSchema, { clientTxId: { id: check.text('txId', txId) }, read: check.readOptions(read) });
     try {
       const found = await this.#caller.call(BankService.method.getTransferStatus, request, limits);
-      const { from, to, amount, memo, reference, reverses, reversed, reversals, readIndex, ageMs } = found;
+      const { from, to, reversed, reversals, readIndex, ageMs } = found;
       if (from === undefined || to === undefined) throw unreadable('accounts');
-      const transfer = toTransfer({ txId, from: from.id, to: to.id, amount, memo, reference, reverses }, found);
+      const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found) }, found);
       return { ...transfer, reversed, reversals, readIndex, ageMs: Number(ageMs) };
     } catch (error) {
       if (error instanceof BankError && error.reason === 'TRANSFER_NOT_FOUND') return null;
       throw error;
     }
   }
+
+  /**
+   * Make a transaction, once, however often it is sent with the same `txId`. Its legs run in order, and all take effect or none.
+   *
+   * Rejects as `transfer` does. The `leg` of a `TransferRefusedError` is the number of the leg that was refused, and its class says why.
+   */
+  async submit(transaction: TransactionRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    const asked = checkTransaction(transaction);
+    const result = (await sendTransactions(this.#caller, [asked], check.withFields('options', options, CALL_FIELDS)))[0]!;
+    if (!result.ok) throw result.error;
+    return result;
+  }
+
+  /**
+   * Make many transactions, in requests of at most 1000 legs, one after the other. One that fails does not stop the rest: each has a result, in
+   * order, with its `error` if there is one. `timeoutMs` is for each request.
+   */
+  async submitMany(transactions: Iterable<TransactionRequest>, options: CallOptions = {}): Promise<TransactionResult[]> {
+    const asked = check.many('transactions', transactions, checkTransaction);
+    const limits = check.withFields('options', options, CALL_FIELDS);
+    return inBatches(asked, (one) => one.legs.length, (batch) => sendTransactions(this.#caller, batch, limits), limits);
+  }
+
+  /** The recorded transaction, also a refused one, by its id or that of a leg. `null`: nothing is recorded with this id as of now. */
+  async getTransaction(txId: string, options: ReadCallOptions = {}): Promise<RecordedTransaction | null> {
+    try {
+      return await this.#getTransaction(txId, options);
+    } catch (error) {
+      if (error instanceof BankError && error.reason === 'TRANSFER_NOT_FOUND') return null;
+      throw error;
+    }
+  }
+
+  /**
+   * Pay back what is left of each transfer of the transaction `original`, last first, in one transaction. Other kinds of legs are not undone.
+   *
+   * Rejects with an `InvalidReversalError` if nothing is left, with an `AccountNotFoundError` if no transaction has that id, and as `submit` does.
+   */
+  async reverseTransaction(original: string, options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference'> = {}): Promise<SentTransaction> {
+    const { timeoutMs, signal, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true });
+    const left = this.#countdown({ timeoutMs, signal });
+    const first = await this.#getTransaction(original, left());
+    if (first.txId !== original) {
+      const message = `${original} is one leg of the transaction ${first.txId} (name that, or send a transfer that reverses the leg)`;
+      throw toError({ code: 'INVALID_ARGUMENT', reason: 'NOT_A_TRANSACTION', message, retryable: false, metadata: {} });
+    }
+    const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
+    return this.submit({ ...fields, legs: reversingLegs(first, sent) }, left());
+  }
+
+  async #getTransaction(txId: string, options: ReadCallOptions): Promise<RecordedTransaction> {
+    const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
+    const request = create(GetTransactionRequestSchema, { txId: check.text('txId', txId), read: check.readOptions(read) });
+    return toRecorded((await this.#caller.call(LedgerService.method.getTransaction, request, limits)).rows);
+  }
+
+  #submitLeg(leg: Leg, options: WriteOptions): Promise<SentTransaction> {
+    const { timeoutMs, signal, ...id } = check.withFields('options', options, WRITE_FIELDS);
+    return this.submit({ legs: [leg], ...id }, { timeoutMs, signal });
+  }
+
+  /** For a method that makes several calls: returns a function that gives the limits of the next one. */
+  #countdown({ timeoutMs = this.#caller.timeoutMs, signal }: CallOptions): () => CallOptions {
+    const end = performance.now() + parseTimeout(timeoutMs);
+    return () => ({ timeoutMs: Math.max(end - performance.now(), 1), signal });
+  }
+}
+
+function openedBefore(account: string, note: string): BankError {
+  const message = `${account} was opened before, by another request${note}`;
+  return toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message, retryable: false, metadata: { account } });
 }

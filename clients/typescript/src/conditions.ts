@@ -2,25 +2,41 @@
 
 import * as check from './arguments.js';
 import type { ReadMode } from './arguments.js';
+import type { Settings } from './legs.js';
 import { CALL_FIELDS, type CallOptions } from './options.js';
-import type { TransferStatus } from './results.js';
+import { ROW_KINDS, type Labels, type RowKind, type TransferStatus } from './results.js';
 
 export interface ReadCallOptions extends CallOptions {
   read?: ReadMode | undefined;
 }
 
-export interface CreateAccountOptions extends CallOptions {
+export interface WriteOptions extends CallOptions {
+  /** The same id takes effect once. Without it the client makes one for this call. */
+  txId?: string;
+}
+
+/** With a currency or a setting, the account begins with the balance 0, and the `requestId` is the id of a transaction. */
+export interface CreateAccountOptions extends CallOptions, Settings {
+  /** Without it the account has the default currency. */
+  currency?: string;
   /** In minor units; 0 without it. */
   initialBalance?: bigint;
   /** The same one gets the same answer again. Without it the client makes one for this call. */
   requestId?: string;
 }
 
-export interface AccountConditions extends ReadCallOptions {
-  /** Only the accounts whose ids follow this one. */
-  after?: string;
+export interface SumConditions extends ReadCallOptions {
+  /** Only the accounts whose ids begin with this. */
+  prefix?: string;
+  /** Only the accounts that have all of these labels now. */
+  labels?: Labels;
   /** Also the accounts of the bank itself, which begin with "@". */
   system?: boolean | undefined;
+}
+
+export interface AccountConditions extends SumConditions {
+  /** Only the accounts whose ids follow this one. */
+  after?: string;
 }
 
 /** All of them must hold. Without any, every transfer is meant. */
@@ -37,6 +53,14 @@ export interface TransferConditions extends ReadCallOptions {
   statuses?: readonly Exclude<TransferStatus, 'UNKNOWN'>[] | undefined;
   /** A part of the memo or of the reference, in upper or lower case. */
   text?: string | undefined;
+  /** Exactly this reference. */
+  reference?: string;
+  /** With a value date on this day or later, as in '2026-11-30'. */
+  valueDateMin?: string | undefined;
+  /** With a value date on this day or earlier. */
+  valueDateMax?: string | undefined;
+  /** Rows of these kinds, in place of transfers. */
+  kinds?: readonly RowKind[] | undefined;
   /** The oldest come first without it. */
   newestFirst?: boolean | undefined;
 }
@@ -46,15 +70,22 @@ export interface ChangeConditions extends ReadCallOptions {
   account?: string;
   /** The `position` of the last change that the program has handled. "0" is before the first one. Without it, what comes from now on. */
   after?: string;
+  /** Besides opened accounts, rows of these kinds in place of transfers. */
+  kinds?: readonly RowKind[] | undefined;
 }
 
 export const READ_FIELDS: check.Fields<ReadCallOptions> = { ...CALL_FIELDS, read: true };
-export const CREATE_FIELDS: check.Fields<CreateAccountOptions> = { ...CALL_FIELDS, initialBalance: false, requestId: false };
-export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...READ_FIELDS, after: false, system: true };
+export const WRITE_FIELDS: check.Fields<WriteOptions> = { ...CALL_FIELDS, txId: false };
+export const CREATE_FIELDS: check.Fields<CreateAccountOptions> = {
+  ...CALL_FIELDS, initialBalance: false, requestId: false, currency: false, floor: false, ceiling: false, state: false, labels: false,
+};
+export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix: false, labels: false, system: true };
+export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...SUM_FIELDS, after: false };
 export const TRANSFERS_FIELDS: check.Fields<TransferConditions> = {
   ...READ_FIELDS, account: false, since: true, until: true, untilIndex: true, statuses: true, text: true, newestFirst: true,
+  reference: false, valueDateMin: true, valueDateMax: true, kinds: true,
 };
-export const CHANGES_FIELDS: check.Fields<ChangeConditions> = { ...READ_FIELDS, account: false, after: false };
+export const CHANGES_FIELDS: check.Fields<ChangeConditions> = { ...READ_FIELDS, account: false, after: false, kinds: true };
 export const ACCOUNTS_PAGE_FIELDS = { ...ACCOUNTS_FIELDS, limit: true, atIndex: true };
 export const TRANSFERS_PAGE_FIELDS = { ...TRANSFERS_FIELDS, limit: true, pageToken: false };
 export const CHANGES_PAGE_FIELDS = { ...CHANGES_FIELDS, limit: true, waitMs: true };
@@ -62,6 +93,7 @@ export const CHANGES_PAGE_FIELDS = { ...CHANGES_FIELDS, limit: true, waitMs: tru
 /** The conditions as the request has them. */
 export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) {
   const { account, since, until, untilIndex = 0n, statuses = [], text = '', newestFirst = false } = which;
+  const { reference = '', valueDateMin = '', valueDateMax = '' } = which;
   const untilNs = until === undefined ? 0n : check.timeNs('until', until);
   return {
     ...(account !== undefined && { account: { id: check.text('account', account) } }),
@@ -71,7 +103,20 @@ export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) 
     statuses: check.statuses('statuses', statuses),
     text: check.text('text', text),
     newestFirst: check.flag('newestFirst', newestFirst),
+    reference: check.text('reference', reference),
+    valueDateMin: check.day('valueDateMin', valueDateMin),
+    valueDateMax: check.day('valueDateMax', valueDateMax),
+    kinds: toKinds(which.kinds),
   };
+}
+
+export function toKinds(kinds: readonly RowKind[] = []): RowKind[] {
+  return check.many('kinds', kinds, (kind) => check.oneOf(ROW_KINDS)('a kind', kind));
+}
+
+/** The conditions on accounts as the request has them. */
+export function toSelection({ prefix = '', labels = {}, system = false }: SumConditions) {
+  return { prefix: check.text('prefix', prefix), labels: check.labels('labels', labels), system: check.flag('system', system) };
 }
 
 /**

@@ -54,12 +54,17 @@ export class IdConflictError extends BankError {
   }
 }
 
-/** The ledger refused the transfer and recorded that. To try again, use a new id. */
-export class TransferRefusedError extends BankError {}
+/** The ledger refused a transfer, or a leg of a transaction, and recorded that. To try again, use a new id. */
+export class TransferRefusedError extends BankError {
+  /** The number of the leg, from 1 on. A transfer is a transaction with one leg. */
+  get leg(): number {
+    return Number(this.metadata['leg'] ?? 1);
+  }
+}
 
 /** The source had less than the amount. */
 export class InsufficientFundsError extends TransferRefusedError {
-  /** What the source had, in minor units. */
+  /** What the source had above its floor, in minor units. */
   get available(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }
@@ -80,6 +85,55 @@ export class InvalidAccountError extends TransferRefusedError {
 
 /** A balance would have left the range of 64 bits. */
 export class LimitExceededError extends TransferRefusedError {}
+
+/** One of the two accounts is closed. */
+export class AccountClosedError extends InvalidAccountError {}
+
+/** One of the two accounts does not have the currency that the transfer names. */
+export class CurrencyMismatchError extends InvalidAccountError {}
+
+/** The state of the source allows no debits, or that of the target no credits. */
+export class AccountFrozenError extends LimitExceededError {}
+
+/** The target would have passed its ceiling. */
+export class CeilingExceededError extends LimitExceededError {
+  /** What the target could still have taken, in minor units. */
+  get room(): bigint {
+    return BigInt(this.metadata['available'] ?? 0);
+  }
+}
+
+/** A `check` leg found a value outside its limits. */
+export class CheckFailedError extends LimitExceededError {
+  /** The balance or the available amount, in minor units. */
+  get found(): bigint {
+    return BigInt(this.metadata['available'] ?? 0);
+  }
+}
+
+/** This row took no effect, because another leg of its transaction was refused. It is never thrown. */
+export class OtherLegRefusedError extends LimitExceededError {}
+
+/** An `open` leg named an account that exists. */
+export class AccountTakenError extends LimitExceededError {}
+
+/** An account was to be closed, and its balance is not 0. */
+export class AccountNotEmptyError extends LimitExceededError {}
+
+/** An account would have had more than 16 labels, or more than 512 bytes of them. */
+export class TooManyLabelsError extends LimitExceededError {}
+
+/** An `open` leg named a currency that the bank does not have. */
+export class UnknownCurrencyError extends LimitExceededError {}
+
+/** The bank has this code with other settings, or its default currency has another code. */
+export class CurrencyExistsError extends LimitExceededError {}
+
+/** The bank has 1000 currencies, which is the limit. */
+export class TooManyCurrenciesError extends LimitExceededError {}
+
+/** The id is recorded, but for a transaction of several legs or another kind of leg. `getTransaction` reads it. */
+export class NotATransferError extends BankError {}
 
 /** Less was left of the transfer to reverse than the amount: nothing, if it cannot be reversed. */
 export class InvalidReversalError extends TransferRefusedError {
@@ -119,6 +173,22 @@ const CLASS_BY_REASON: Readonly<Record<string, typeof BankError>> = {
   INVALID_ACCOUNT: InvalidAccountError,
   INVALID_REVERSAL: InvalidReversalError,
   LIMIT_EXCEEDED: LimitExceededError,
+  NOT_A_TRANSFER: NotATransferError,
+};
+// The further reasons of a recorded row.
+const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
+  ACCOUNT_CLOSED: AccountClosedError,
+  CURRENCY_MISMATCH: CurrencyMismatchError,
+  ACCOUNT_FROZEN: AccountFrozenError,
+  CEILING_EXCEEDED: CeilingExceededError,
+  CHECK_FAILED: CheckFailedError,
+  OTHER_LEG_REFUSED: OtherLegRefusedError,
+  ACCOUNT_EXISTS: AccountTakenError,
+  ACCOUNT_NOT_EMPTY: AccountNotEmptyError,
+  TOO_MANY_LABELS: TooManyLabelsError,
+  UNKNOWN_CURRENCY: UnknownCurrencyError,
+  CURRENCY_EXISTS: CurrencyExistsError,
+  TOO_MANY_CURRENCIES: TooManyCurrenciesError,
 };
 const CLASS_BY_CODE: Partial<Record<Code, typeof BankError>> = {
   INVALID_ARGUMENT: InvalidArgumentError,
@@ -131,9 +201,10 @@ const CLASS_BY_CODE: Partial<Record<Code, typeof BankError>> = {
   UNAUTHENTICATED: NotAllowedError,
 };
 
-/** The error of the class that fits. */
-export function toError(refusal: Refusal, cause?: unknown): BankError {
-  const kind = CLASS_BY_REASON[refusal.reason] ?? CLASS_BY_CODE[refusal.code] ?? BankError;
+/** The error of the class that fits. A recorded row has a `status`, which decides if its reason is newer than this client. */
+export function toError(refusal: Refusal, cause?: unknown, status?: string): BankError {
+  const recorded = status === undefined ? undefined : (CLASS_OF_RECORDED[refusal.reason] ?? CLASS_BY_REASON[status.replace('COMMITTED_', '')]);
+  const kind = recorded ?? CLASS_BY_REASON[refusal.reason] ?? CLASS_BY_CODE[refusal.code] ?? BankError;
   return new kind(refusal, cause);
 }
 

@@ -1,8 +1,45 @@
 /** What calls return. Amounts are bigints of the minor unit: 30.00 is `30_00n`. An `index` is the place in the ledger's log. */
 
-import { outcomeUnknown, toError, type BankError, type Refusal } from './errors.js';
-import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
-import type { Account as AccountMessage, Change as ChangeMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
+import type { BankError } from './errors.js';
+import type { CheckFields, CurrencyFields, OpenFields, Notes, TransferFields } from './legs.js';
+import { TransferStatus as Status, type GetTransferStatusResponse } from './pb/bankd/pb/bank_pb.js';
+import type { Account as AccountMessage, Change as ChangeMessage, Currency as CurrencyMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
+import { refusalOf } from './refusals.js';
+
+/** The floor of an external account, through which money enters and leaves the bank. */
+export const NO_FLOOR = -(2n ** 63n);
+export const NO_CEILING = 2n ** 63n - 1n;
+
+export const ACCOUNT_STATES = ['open', 'no-debits', 'no-credits', 'frozen', 'closed'] as const;
+export type AccountState = (typeof ACCOUNT_STATES)[number];
+
+/** The kinds of legs, 'transaction' for the row before several legs, and 'empty' for a transfer with `upTo` that found nothing to move. */
+export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty'] as const;
+export type RowKind = (typeof ROW_KINDS)[number];
+
+export type Labels<Value = string> = Readonly<Record<string, Value>>;
+
+/** What the ledger decided, more precisely than the status. A newer bank may have further ones. */
+export type Reason =
+  | 'OK' | 'INSUFFICIENT_FUNDS' | 'INVALID_ACCOUNT' | 'LIMIT_EXCEEDED' | 'INVALID_REVERSAL' | 'ACCOUNT_CLOSED' | 'CURRENCY_MISMATCH'
+  | 'ACCOUNT_FROZEN' | 'CEILING_EXCEEDED' | 'OTHER_LEG_REFUSED' | 'CHECK_FAILED' | 'ACCOUNT_EXISTS' | 'ACCOUNT_NOT_EMPTY' | 'TOO_MANY_LABELS'
+  | 'UNKNOWN_CURRENCY' | 'CURRENCY_EXISTS' | 'TOO_MANY_CURRENCIES';
+
+export interface Currency {
+  /** Empty for the default currency while that has none. */
+  readonly code: string;
+  /** Its decimals: 1250n with the exponent 2 is 12.50. */
+  readonly exponent: number;
+  readonly isDefault: boolean;
+}
+
+/** The currency of the amounts beside it. */
+export interface InCurrency {
+  /** Its code. Empty is the default currency. */
+  readonly currency: string;
+  /** Its decimals. */
+  readonly exponent: number;
+}
 
 /**
  * What the ledger recorded. `COMMITTED_OK` moved money, and the others that begin with COMMITTED did not. `UNKNOWN` is one that a newer bank
@@ -10,9 +47,10 @@ import type { Account as AccountMessage, Change as ChangeMessage, Transfer as Li
  */
 export type TransferStatus = keyof typeof Status;
 
-/** A transfer as the ledger recorded it. */
-export interface Transfer {
+/** A transfer as the ledger recorded it. Rows of another `kind` come only as legs of a transaction, or on request. */
+export interface Transfer extends InCurrency {
   readonly txId: string;
+  /** For a leg with one account, that account. */
   readonly from: string;
   readonly to: string;
   readonly amount: bigint;
@@ -20,14 +58,33 @@ export interface Transfer {
   readonly reference: string;
   /** The `txId` of the transfer that this one reverses, or empty. */
   readonly reverses: string;
+  readonly kind: RowKind;
+  /** Its place in a transaction of several legs, from 1 on, and how many these are. Otherwise both are 0. */
+  readonly leg: number;
+  readonly legs: number;
+  /** As in '2026-11-30', or empty. */
+  readonly valueDate: string;
+  /** Those of its transaction. */
+  readonly labels: Labels;
+  /** The authenticated caller that first sent it. It is empty in the answer to a write. */
+  readonly caller: string;
+  /** With `upTo`, the most that it was to move. `amount` is what it moved. */
+  readonly asked: bigint;
+  readonly upTo: boolean;
+  readonly sweep: boolean;
+  readonly force: boolean;
+  /** What a leg of another kind named. */
+  readonly settings: Readonly<Omit<OpenFields & CheckFields & CurrencyFields, keyof Notes | keyof InCurrency>>;
   readonly status: TransferStatus;
+  /** `undefined` if the status is UNKNOWN. */
+  readonly reason: Reason | undefined;
   readonly index: bigint;
   readonly time: Date;
-  /** What the source had, or what was left to reverse, if that was not enough. */
+  /** In a refusal: what the source had above its floor, what was left to reverse, the room below the ceiling, or what a check found. */
   readonly available: bigint | undefined;
   /** The accounts that did not exist then, if that was the reason. */
   readonly missing: readonly string[];
-  /** Whether the money moved. */
+  /** Whether it took effect. */
   readonly ok: boolean;
   /** If it did not, what `transfer` throws. */
   readonly error?: BankError | undefined;
@@ -57,12 +114,23 @@ export interface ListedTransfer extends Transfer {
   readonly balance: bigint | undefined;
 }
 
-export interface Account {
+/** Its settings are always the present ones. The account of a `Change` has none. */
+export interface Account extends InCurrency {
   readonly account: string;
   readonly balance: bigint;
   readonly initialBalance: bigint;
   readonly createdIndex: bigint;
   readonly createdAt: Date;
+  /** The lowest balance that a debit may leave, or `NO_FLOOR`. */
+  readonly floor: bigint;
+  /** The highest balance that a credit may leave, or `NO_CEILING`. */
+  readonly ceiling: bigint;
+  /** The balance above the floor, at least 0. `undefined` without a floor. */
+  readonly available: bigint | undefined;
+  readonly state: AccountState;
+  readonly labels: Labels;
+  /** Where in the log it was last updated; 0: never. */
+  readonly updatedIndex: bigint;
 }
 
 /** The answer to `createAccount`. */
@@ -81,13 +149,26 @@ export interface AsOf {
   readonly ageMs: number;
 }
 
-export interface Balance extends AsOf {
+export interface Balance extends AsOf, InCurrency {
   readonly balance: bigint;
+}
+
+/** The sum of the balances of so many accounts of one currency. */
+export interface BalanceSum {
+  readonly currency: Currency;
+  readonly balance: bigint;
+  readonly accounts: number;
+}
+
+/** A sum for each currency that one of the accounts has, at one place in the log. */
+export interface Sums {
+  readonly sums: readonly BalanceSum[];
+  readonly index: bigint;
 }
 
 export interface AccountsPage extends AsOf {
   readonly accounts: readonly Account[];
-  /** Whether others follow. With `atIndex` the page may be empty nevertheless. */
+  /** Whether others follow. With `atIndex` or `labels` the page may be empty nevertheless. */
   readonly more: boolean;
   /** For the `after` of the next page; empty after the last one. */
   readonly nextAfter: string;
@@ -119,20 +200,12 @@ export interface ChangesPage extends AsOf {
   readonly more: boolean;
 }
 
-/** One intended transfer. */
-export interface TransferRequest {
-  from: string;
-  to: string;
-  /** In minor units: 12.50 is `12_50n`. */
-  amount: bigint;
+/** One intended transfer. `currency`, `valueDate`, `labels`, `upTo`, `sweep` and `force` need cluster version 7. */
+export interface TransferRequest extends TransferFields {
   /** The same id moves money once, however often it is sent. Without it the client makes one for this call. */
   txId?: string;
-  /** Kept with the transfer: at most 256 bytes. */
-  memo?: string | undefined;
-  /** The same, for the number of an invoice or order: at most 128 bytes. */
-  reference?: string | undefined;
-  /** The `txId` of an earlier transfer, whose money this one returns, or a part of it. */
-  reverses?: string;
+  /** At most 16 pairs and 512 bytes. They never change. */
+  labels?: Labels | undefined;
 }
 
 /** The parts of an answer about a transfer that the ledger decides. */
@@ -142,24 +215,64 @@ export interface Outcome {
   readonly timeNs: bigint;
   readonly available?: bigint | undefined;
   readonly missing?: readonly string[];
+  readonly reason?: string;
 }
 
 /** A transfer as it was asked for, complete. */
-export type Row = Pick<Transfer, 'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses'>;
+export type Row = Pick<
+  Transfer,
+  'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses' | 'currency' | 'valueDate' | 'labels' | 'upTo' | 'sweep' | 'force'
+>;
 
-export function toTransfer(row: Row, { status, index, timeNs, available, missing = [] }: Outcome): Transfer {
+type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'settings'>;
+
+const ALONE: Placed = { exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, settings: Object.freeze({}) };
+const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
+
+export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, available, missing = [], reason }: Outcome): Transfer {
   const name = (Status[status] ?? 'UNKNOWN') as TransferStatus;
-  const transfer = { ...row, status: name, index, time: toDate(timeNs), available, missing, ok: name === 'COMMITTED_OK' };
+  const why = name === 'UNKNOWN' ? undefined : ((reason || name.replace('COMMITTED_', '')) as Reason);
+  const transfer = { ...ALONE, ...row, status: name, reason: why, index, time: toDate(timeNs), available, missing, ok: name === 'COMMITTED_OK' };
   return transfer.ok ? transfer : { ...transfer, error: refusalOf(transfer) };
 }
 
-export function toListed(message: ListedMessage): ListedTransfer {
-  const { clientTxId: txId, source: from, target: to, amount, memo, reference, reverses, balance } = message;
-  return { ...toTransfer({ txId, from, to, amount, memo, reference, reverses }, message), balance };
+/** The fields that all messages about a recorded row have. */
+export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
+  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force } = message;
+  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, ...inCurrency(message) };
 }
 
-export function toAccount({ account, balance, initialBalance, createdIndex, createdNs }: AccountMessage): Account {
-  return { account: account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(createdNs) };
+export function inCurrency({ currency, exponent = 2 }: { currency: string; exponent?: number | undefined }): InCurrency {
+  return { currency, exponent };
+}
+
+export function fromMessage(message: ListedMessage): Transfer {
+  const { clientTxId: txId, source: from, target: to, state, accountLabels, existOk, isDefault } = message;
+  const kind = (message.kind || 'transfer') as RowKind;
+  const settings = {
+    ...Object.fromEntries(BOUNDS.filter((name) => message[name] !== undefined).map((name) => [name, message[name]])),
+    ...(state && { state: state as AccountState }),
+    ...(Object.keys(accountLabels).length > 0 && { labels: accountLabels }),
+    ...(existOk && { existOk }),
+    ...(isDefault && { isDefault }),
+  };
+  return toTransfer({ txId, from, to, ...commonFields(message), kind, settings }, message);
+}
+
+export function toListed(message: ListedMessage): ListedTransfer {
+  return { ...fromMessage(message), balance: message.balance };
+}
+
+export function toAccount(message: AccountMessage): Account {
+  const { account, balance, initialBalance, createdIndex, createdNs, floor, ceiling = NO_CEILING, state, labels, updatedIndex } = message;
+  const above = balance - floor;
+  const available = floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above;
+  const settings = { floor, ceiling, state: (state || 'open') as AccountState, labels, updatedIndex, available };
+  return { account: account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(createdNs), ...inCurrency(message), ...settings };
+}
+
+export function toCurrency({ code, exponent, isDefault }: CurrencyMessage): Currency {
+  return { code, exponent, isDefault };
 }
 
 export function toChange({ position, what }: ChangeMessage): Change {
@@ -172,37 +285,4 @@ export function toChange({ position, what }: ChangeMessage): Change {
 
 function toDate(timeNs: bigint): Date {
   return new Date(Number(timeNs / 1_000_000n));
-}
-
-/** The error of a transfer by its answer; undefined for one that moved money. */
-function refusalOf({ txId, from, to, amount, reverses, status, available = 0n, missing }: Transfer): BankError | undefined {
-  const ids = { client_tx_id: txId, from, to };
-  const refused = (reason: string, message: string, metadata: Refusal['metadata'] = ids) =>
-    toError({ code: 'FAILED_PRECONDITION', reason, message, retryable: false, metadata });
-  switch (status) {
-    case 'UNKNOWN':
-      return outcomeUnknown('the answer has no status that this client knows', undefined, { client_tx_id: txId });
-    case 'COMMITTED_OK':
-      return undefined;
-    case 'COMMITTED_INSUFFICIENT_FUNDS':
-      return refused('INSUFFICIENT_FUNDS', `${from} had ${available}, ${amount} needed (minor units)`, {
-        ...ids,
-        available: String(available),
-        needed: String(amount),
-      });
-    case 'COMMITTED_INVALID_ACCOUNT':
-      return missing.length === 0
-        ? refused('INVALID_ACCOUNT', `${from} or ${to} did not exist`)
-        : refused('INVALID_ACCOUNT', `${missing.join(' and ')} did not exist`, { ...ids, missing: missing.join(',') });
-    case 'COMMITTED_LIMIT_EXCEEDED':
-      return refused('LIMIT_EXCEEDED', `a balance of ${from} or ${to} would have left its range`);
-    case 'COMMITTED_INVALID_REVERSAL':
-      return refused(
-        'INVALID_REVERSAL',
-        available === 0n
-          ? `nothing of ${reverses} could be reversed`
-          : `of transfer ${reverses}, ${available} was left to reverse, ${amount} needed (minor units)`,
-        { ...ids, available: String(available), needed: String(amount) },
-      );
-  }
 }

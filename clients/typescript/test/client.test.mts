@@ -13,6 +13,7 @@ import {
   InvalidAccountError,
   InvalidArgumentError,
   InvalidReversalError,
+  legs,
   LimitExceededError,
   NotAllowedError,
   OutcomeUnknownError,
@@ -20,9 +21,9 @@ import {
   TransferRefusedError,
   UnavailableError,
 } from 'bank-cluster';
-import { create, toBinary } from '@bufbuild/protobuf';
+import { create, toBinary, type MessageInitShape } from '@bufbuild/protobuf';
 import { CreateAccountResponseSchema, TransferResponseSchema } from '../dist/pb/bankd/pb/bank_pb.js';
-import { SubmitTransfersResponseSchema } from '../dist/pb/bankd/pb/ledger_pb.js';
+import { SubmitTransactionsResponseSchema, SubmitTransfersResponseSchema, type TransactionOutcomeSchema } from '../dist/pb/bankd/pb/ledger_pb.js';
 import { FakeGateway, type Step } from './fake_gateway.mjs';
 
 const BILL = { from: 'a', to: 'b', amount: 60n, txId: 'bill' };
@@ -399,4 +400,65 @@ test('results of transfers can be sent again as they are', async () => {
 
 test('programs with require get the same classes as those with import', () => {
   assert.equal((createRequire(import.meta.url)('bank-cluster') as { BankClient: unknown }).BankClient, BankClient);
+});
+
+const ORDER = { txId: 'order', legs: [legs.transfer({ from: 'a', to: 'b', amount: 97n }), legs.transfer({ from: 'a', to: 'fees', amount: 3n })] };
+
+function answerWith(outcome: MessageInitShape<typeof TransactionOutcomeSchema>): Step {
+  return { answer: Buffer.from(toBinary(SubmitTransactionsResponseSchema, create(SubmitTransactionsResponseSchema, { outcomes: [outcome] }))) };
+}
+
+test('a transaction whose answer is lost is sent again with the same id, and is no repeat', async () => {
+  gateway.script.push({ lose: 'UNAVAILABLE' }, answerWith({ status: 1, index: 7n, repeated: true }));
+  const done = await bank.submit({ legs: ORDER.legs });
+  assert.deepEqual([[...gateway.arrived], done.repeated], [[[done.txId, 2]], false]);
+});
+
+test('an answer that does not say what happened to a transaction is an unknown outcome', async () => {
+  for (const step of [{ answer: Buffer.alloc(0) }, answerWith({}), answerWith({ status: 9 as never, leg: 1 })]) {
+    gateway.script.push(step);
+    assert.equal((await failure(bank.submit(ORDER), OutcomeUnknownError)).txId, 'order');
+  }
+});
+
+test('a reason that is newer than the client has the class of its status', async () => {
+  gateway.script.push(answerWith({ status: 4, reason: 'PERIOD_CLOSED', leg: 2 }));
+  const error = await failure(bank.submit(ORDER), LimitExceededError);
+  assert.deepEqual([error.reason, error.leg], ['PERIOD_CLOSED', 2]);
+});
+
+test('many transactions are cut into requests by their legs', async () => {
+  const results = await bank.submitMany([600, 400, 1000, 1].map((count) => ({ legs: Array(count).fill(ORDER.legs[0]) })));
+  assert.deepEqual([results.map(({ ok }) => ok), gateway.calls], [[true, true, true, true], 3]);
+});
+
+test('an older gateway is sent no condition that it would ignore', async () => {
+  const calls = [
+    () => bank.getAccountsPage({ prefix: 'shop:' }),
+    () => bank.getAccountsPage({ labels: { tier: 'gold' } }),
+    () => bank.getChangesPage({ after: '0', kinds: ['open'] }),
+  ];
+  for (const call of calls) await assert.rejects(call(), /may run an older program/);
+  assert.equal(gateway.calls, 0);
+});
+
+test('a wrong leg or transaction is refused before anything is sent', async () => {
+  const wrong: [() => unknown, RegExp][] = [
+    [() => legs.transfer({ from: 'a', to: 'b', amount: 1 as never }), /amount must be a bigint/],
+    [() => legs.transfer({ from: 'a', to: 'b', amount: 1n, upto: true } as never), /cannot have a field "upto"/],
+    [() => legs.open('a', { floor: undefined as never }), /floor must be a bigint/],
+    [() => legs.open('a', { state: 'gone' as never }), /state must be one of open, /],
+    [() => legs.currency('JPY', {} as never), /exponent must be a whole number/],
+    [() => bank.submit(ORDER.legs as never), /not an array/],
+    [() => bank.submit({ legs: [] }), /1 to 1000 legs, not 0/],
+    [() => bank.submit({ legs: [BILL as never] }), /kind must be one of/],
+    [() => bank.submit({ ...ORDER, valueDate: new Date() as never }), /not a Date/],
+    [() => bank.submit({ ...ORDER, labels: { n: 7 as never } }), /label 'n' must be a string/],
+    [() => bank.submit({ ...ORDER, labels: new Map() as never }), /labels must be an object such as/],
+    [() => bank.submit({ ...ORDER, labels: JSON.parse('{"__proto__": "x"}') }), /__proto__/],
+    [() => bank.createAccount('a', { initialBalance: 1n, floor: 0n }), /has no initialBalance/],
+    [() => bank.getTransfersPage({ kinds: 'open' as never }), /kinds must be an array/],
+  ];
+  for (const [call, message] of wrong) await assert.rejects(async () => call(), message);
+  assert.equal(gateway.calls, 0);
 });

@@ -10,6 +10,8 @@ import {
   ListAccountsResponseSchema,
   ListChangesRequestSchema,
   ListChangesResponseSchema,
+  SubmitTransactionsRequestSchema,
+  SubmitTransactionsResponseSchema,
   SubmitTransfersRequestSchema,
   SubmitTransfersResponseSchema,
   TransferSchema,
@@ -45,6 +47,7 @@ export class FakeGateway {
     const gateway = new FakeGateway();
     gateway.#serve('/bank.v1.BankService/Transfer', (body) => gateway.#transfer(body));
     gateway.#serve('/bank.v1.LedgerService/SubmitTransfers', (body) => gateway.#submit(body));
+    gateway.#serve('/bank.v1.LedgerService/SubmitTransactions', (body) => gateway.#submitTransactions(body));
     // As a proxy may, or a gateway of another kind.
     for (const method of ['BankService/CreateAccount', 'BankService/GetBalance', 'BankService/GetTransferStatus', 'LedgerService/GetAccount']) {
       gateway.#serve(`/bank.v1.${method}`, () => Buffer.alloc(0));
@@ -99,6 +102,13 @@ export class FakeGateway {
     const outcomes = Uint8Array.from(clientTxIds, (id) => (id.startsWith('conflict') ? 255 : id.startsWith('poor') ? 2 : 1));
     const details = clientTxIds.map((_, row) => ({ row, index: 7n, available: 5n, differs: ['amount'] }));
     return toBinary(SubmitTransfersResponseSchema, create(SubmitTransfersResponseSchema, { index: 8n, outcomes, details }));
+  }
+
+  #submitTransactions(body: Buffer): Uint8Array {
+    const { transactions } = fromBinary(SubmitTransactionsRequestSchema, body);
+    transactions.forEach(({ txId }) => this.#move(txId));
+    const outcomes = transactions.map(() => ({ status: TransferStatus.COMMITTED_OK, index: 8n }));
+    return toBinary(SubmitTransactionsResponseSchema, create(SubmitTransactionsResponseSchema, { outcomes }));
   }
 
   /** Three pages of one account. The log grows with each call, and every balance is the log index. */

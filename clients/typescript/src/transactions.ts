@@ -1,0 +1,150 @@
+/** Transactions: check them, send them, and make the row of each leg from what was sent and the outcome. */
+
+import { create } from '@bufbuild/protobuf';
+import * as check from './arguments.js';
+import type { Caller } from './calls.js';
+import { outcomeUnknown, toError, unreadable, type BankError } from './errors.js';
+import { checkLeg, legs, toMessage, type Leg, type Notes } from './legs.js';
+import type { CallOptions } from './options.js';
+import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
+import {
+  LedgerService,
+  SubmitTransactionsRequestSchema,
+  TransferSchema,
+  type Currency as CurrencyMessage,
+  type TransactionOutcome,
+  type Transfer as RowMessage,
+} from './pb/bankd/pb/ledger_pb.js';
+import { idConflict } from './refusals.js';
+import { fromMessage, type Labels, type Transfer } from './results.js';
+
+const LEGS_MAX = 1000;
+
+/** One intended transaction. */
+export interface TransactionRequest extends Notes {
+  /** 1 to 1000 of them. They run in order, and all take effect or none. */
+  legs: readonly Leg[];
+  /** The same id takes effect once, however often it is sent. Without it the client makes one for this call. */
+  txId?: string;
+  /** At most 16 pairs and 512 bytes. They never change. */
+  labels?: Labels | undefined;
+}
+
+/** A transaction as the ledger recorded it. Its fields are those of a `Transfer`. */
+export interface Transaction<Row extends Transfer = Transfer>
+  extends Pick<Transfer, 'txId' | 'status' | 'reason' | 'ok' | 'error' | 'index' | 'time' | 'memo' | 'reference' | 'valueDate' | 'labels' | 'caller'> {
+  /** The row of each leg, whatever its kind. */
+  readonly legs: readonly Row[];
+  /** The leg that has the cause of a refusal, from 1 on; otherwise 0. */
+  readonly leg: number;
+}
+
+/** The answer to a transaction. */
+export interface SentTransaction extends Transaction {
+  /** The `txId` was recorded before, at `time`, and nothing moved now. */
+  readonly repeated: boolean;
+}
+
+/** A transaction whose legs say how much of them later transfers have returned. */
+export type RecordedTransaction = Transaction<Transfer & { readonly reversed: bigint }>;
+
+/** A transaction that took effect, or one that did not, with the error that `submit` would have thrown. It may then be sent again as it is. */
+export type TransactionResult =
+  | (SentTransaction & { readonly ok: true; readonly error?: undefined })
+  | (Asked & { readonly ok: false; readonly error: BankError });
+
+/** A transaction as it was asked for, complete. */
+export type Asked = Pick<Transfer, 'txId' | 'memo' | 'reference' | 'valueDate' | 'labels'> & { readonly legs: readonly Leg[] };
+
+const FIELDS: check.Fields<TransactionRequest> = { legs: true, txId: false, memo: true, reference: true, valueDate: true, labels: true };
+
+/** The id is made here, once, so every try has the same one. */
+export function checkTransaction(request: TransactionRequest): Asked {
+  if (Array.isArray(request)) throw new TypeError('a transaction must be an object such as { legs: [...] }, not an array');
+  const { legs, txId = check.makeId(), memo = '', reference = '', valueDate = '', labels = {} } = check.withFields('transaction', request, FIELDS, ['ok', 'error']);
+  if (!Array.isArray(legs)) throw new TypeError(`legs must be an array, not ${check.shown(legs)}`);
+  if (legs.length === 0 || legs.length > LEGS_MAX) throw new RangeError(`a transaction has 1 to ${LEGS_MAX} legs, not ${legs.length}`);
+  return {
+    txId: check.newId('txId', txId),
+    legs: Array.from(legs, checkLeg),
+    memo: check.text('memo', memo),
+    reference: check.text('reference', reference),
+    valueDate: check.day('valueDate', valueDate),
+    labels: check.labels('labels', labels),
+  };
+}
+
+/** Send one request. It rejects only if it fails as a whole. */
+export async function sendTransactions(caller: Caller, asked: readonly Asked[], options: CallOptions): Promise<TransactionResult[]> {
+  const request = create(SubmitTransactionsRequestSchema, { transactions: asked.map((one) => ({ ...one, legs: one.legs.map(toMessage) })) });
+  const { outcomes, currencies } = await caller.call(LedgerService.method.submitTransactions, request, options, { client_tx_id: asked[0]!.txId });
+  return asked.map((one, number) => toResult(one, outcomes[number], currencies));
+}
+
+function toResult(asked: Asked, outcome: TransactionOutcome | undefined, currencies: readonly CurrencyMessage[]): TransactionResult {
+  const failed = (error: BankError) => ({ ...asked, ok: false as const, error });
+  if (outcome?.reason === 'ID_CONFLICT') return failed(idConflict(asked.txId, outcome.differs, outcome.leg, asked.legs.length));
+  if (outcome?.status === Status.COMMITTED_OK) {
+    const rows = asked.legs.map((_, at) => toRow(asked, at + 1, outcome, currencies));
+    // A single leg is the only row, and its own notes win.
+    const { memo, reference, valueDate, labels } = rows.length === 1 ? rows[0]! : asked;
+    const { status, reason, index, time, caller } = rows[0]!;
+    return { txId: asked.txId, status, reason, ok: true, index, time, memo, reference, valueDate, labels, caller, legs: rows, leg: 0, repeated: outcome.repeated };
+  }
+  const cause = outcome && asked.legs[outcome.leg - 1] && toRow(asked, outcome.leg, outcome, currencies);
+  return failed(cause?.error ?? outcomeUnknown('the answer does not say what happened', undefined, { client_tx_id: asked.txId }));
+}
+
+/** The row of a leg as the ledger records it, with the outcome of its transaction. */
+function toRow(asked: Asked, number: number, outcome: TransactionOutcome, currencies: readonly CurrencyMessage[]): Transfer {
+  const leg = asked.legs[number - 1]!;
+  const { status, reason, index, timeNs, available, missing } = outcome;
+  const row = create(TransferSchema, {
+    ...(toMessage(leg).kind!.value as object), // the fields of a leg have the same names in its row
+    ...('account' in leg && { source: leg.account }),
+    ...(asked.legs.length === 1 ? { clientTxId: asked.txId } : { clientTxId: `${asked.txId}#${number}`, leg: number, legs: asked.legs.length }),
+    ...{ status, reason, index, timeNs, missing, ...(available !== undefined && { available }) },
+    kind: leg.kind,
+    memo: leg.memo || asked.memo,
+    reference: leg.reference || asked.reference,
+    valueDate: leg.valueDate || asked.valueDate,
+    labels: asked.labels,
+  });
+  row.exponent ??= currencies.find(({ code }) => code === row.currency)?.exponent ?? 2;
+  if (row.upTo) {
+    row.asked = row.amount;
+    row.amount = outcome.amounts[number - 1] ?? row.amount;
+    if (row.amount === 0n) row.kind = 'empty';
+  }
+  return fromMessage(row);
+}
+
+/** All rows of one transaction: its header, if it has several legs, and then each leg. */
+export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction {
+  const rows = messages.map((message) => ({ ...fromMessage(message), reversed: message.reversed }));
+  const [first] = rows;
+  if (first === undefined || rows.length !== first.legs + 1) throw unreadable('whole transaction');
+  const legs = rows.length === 1 ? rows : rows.slice(1);
+  const leg = legs.findIndex(({ reason }) => reason !== 'OK' && reason !== 'OTHER_LEG_REFUSED') + 1;
+  const { status, reason, ok, error } = legs[leg - 1] ?? first;
+  const { txId, index, time, memo, reference, valueDate, labels, caller } = first;
+  return { txId, status, reason, ok, ...(error && { error }), index, time, memo, reference, valueDate, labels, caller, legs, leg };
+}
+
+/**
+ * The legs that pay back what is left of a transaction, last first. `sent` is what is recorded under the id of the reversal: a retry must send
+ * the legs of the first try, although less may be left by now.
+ */
+export function reversingLegs(original: RecordedTransaction, sent: Transaction | null): Leg[] {
+  const paid = new Map(original.legs.filter(({ ok, kind }) => ok && kind === 'transfer').reverse().map((leg) => [leg.txId, leg]));
+  let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
+  // If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
+  if (sent?.legs.every(({ reverses }) => paid.has(reverses)) && !(sent.ok && rests.length > 0)) {
+    rests = sent.legs.map(({ reverses, amount }) => ({ leg: paid.get(reverses)!, amount }));
+  }
+  if (rests.length === 0) {
+    const message = `transaction ${original.txId} ${paid.size > 0 ? 'was reversed already' : 'moved no money'}: nothing is left to reverse, and nothing was sent`;
+    throw toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata: { reverses: original.txId } });
+  }
+  return rests.map(({ leg, amount }) => legs.transfer({ from: leg.to, to: leg.from, amount, currency: leg.currency, reverses: leg.txId }));
+}

@@ -1,0 +1,104 @@
+// Started by tests/gateway/test_typescript.py: BANK_GATEWAY is the address of a new bank. The tests share it, and run in order.
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import {
+  AccountExistsError,
+  AccountNotEmptyError,
+  BankClient,
+  CeilingExceededError,
+  CurrencyMismatchError,
+  IdConflictError,
+  InvalidReversalError,
+  legs,
+  NO_FLOOR,
+  NotATransferError,
+  type Leg,
+} from 'bank-cluster';
+
+const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
+const pay = (to: string, amount: bigint) => legs.transfer({ from: 'ann', to, amount });
+const balances = (...accounts: string[]) => Promise.all(accounts.map(async (account) => (await bank.getBalance(account)).balance));
+
+before(async () => {
+  await bank.addCurrency('JPY', { exponent: 0 });
+  await bank.createAccount('ann', { initialBalance: 1000n });
+  await bank.createAccount('yen:ext', { currency: 'JPY', floor: NO_FLOOR });
+  await bank.submit({ txId: 'setup', legs: [legs.open('seller'), legs.open('tax', { ceiling: 10n }), legs.open('yen:ann', { currency: 'JPY' })] });
+});
+after(() => bank.close());
+
+test('the answer to a transaction is what is read later, and a retry is repeated', async () => {
+  const lists: Leg[][] = [
+    [legs.transfer({ from: 'yen:ext', to: 'yen:ann', amount: 500n, currency: 'JPY', memo: 'own' })],
+    [legs.transfer({ from: 'seller', to: 'ann', amount: 5n, upTo: true }), legs.check('ann', { balanceMin: 0n })],
+    [legs.currency('KWD', { exponent: 3 }), legs.open('kwd', { currency: 'KWD', floor: 0n, state: 'frozen', labels: { a: 'b' } })],
+  ];
+  for (const steps of lists) {
+    const request = { legs: steps, memo: 'common', valueDate: '2026-11-30', labels: { k: 'v' } };
+    const { repeated, ...done } = await bank.submit(request);
+    assert.deepEqual(await bank.getTransaction(done.txId), { ...done, legs: done.legs.map((leg) => ({ ...leg, reversed: 0n })) });
+    assert.deepEqual([repeated, (await bank.submit({ ...request, txId: done.txId })).repeated], [false, true]);
+  }
+  assert.equal(await bank.getTransaction('never'), null);
+});
+
+test('a refusal names the leg and the cause, and nothing moves', async () => {
+  const message = 'leg 2 of 2: tax had room for 10 below its ceiling, 11 needed (minor units)';
+  await assert.rejects(bank.submit({ txId: 'refused', legs: [pay('seller', 5n), pay('tax', 11n)] }), (error) => {
+    assert.ok(error instanceof CeilingExceededError);
+    assert.deepEqual([error.leg, error.room, error.message], [2, 10n, message]);
+    return true;
+  });
+  const { leg, reason, error, legs: rows } = (await bank.getTransaction('refused#1'))!;
+  assert.deepEqual([leg, reason, error?.message, rows[0]!.reason], [2, 'CEILING_EXCEEDED', message, 'OTHER_LEG_REFUSED']);
+  assert.deepEqual(await balances('ann', 'seller'), [1000n, 0n]);
+  await assert.rejects(bank.getTransferStatus('refused'), NotATransferError);
+  await assert.rejects(bank.transfer({ from: 'ann', to: 'yen:ann', amount: 1n }), CurrencyMismatchError);
+  await assert.rejects(bank.createAccount('ann', { floor: 0n }), AccountExistsError);
+});
+
+test('a whole transaction is reversed once, last leg first', async () => {
+  await bank.submit({ txId: 'order', legs: [pay('seller', 97n), pay('tax', 3n)] });
+  await bank.transfer({ from: 'seller', to: 'ann', amount: 7n, reverses: 'order#1', txId: 'part' });
+  await assert.rejects(bank.reverseTransaction('order', { txId: 'part' }), IdConflictError);
+  for (const repeated of [false, true]) {
+    const back = await bank.reverseTransaction('order', { txId: 'back' });
+    assert.deepEqual([back.repeated, back.legs.map(({ reverses, amount }) => [reverses, amount])], [repeated, [['order#2', 3n], ['order#1', 90n]]]);
+  }
+  await assert.rejects(bank.reverseTransaction('order'), InvalidReversalError);
+  await assert.rejects(bank.reverseTransaction('order#1'), { reason: 'NOT_A_TRANSACTION' });
+  assert.deepEqual(await balances('ann', 'seller', 'tax'), [1000n, 0n, 0n]);
+});
+
+test('each of many gets its own answer', async () => {
+  const results = await bank.submitMany([1n, 0n, 5000n, 2n].map((amount) => ({ legs: [pay('seller', amount)] })));
+  assert.deepEqual(results.map(({ error }) => error?.reason), [undefined, 'AMOUNT_NOT_POSITIVE', 'INSUFFICIENT_FUNDS', undefined]);
+  const sent = await bank.transferMany([
+    { from: 'yen:ext', to: 'yen:ann', amount: 1n, currency: 'JPY', reference: 'inv-117' },
+    { from: 'seller', to: 'ann', amount: 9n, upTo: true },
+  ]);
+  assert.deepEqual(sent.map((one) => one.ok && [one.amount, one.exponent]), [[1n, 0], [3n, 2]]);
+  assert.deepEqual((await bank.transferMany(sent)).map((one) => one.ok && one.repeated), [true, true]);
+});
+
+test('accounts have settings, and lists and sums select by them', async () => {
+  await bank.updateAccount('yen:ann', { floor: -9n, labels: { tier: 'gold', city: 'Kobe' } });
+  await bank.updateAccount('yen:ann', { labels: { city: null } });
+  const { accounts } = await bank.getAccountsPage({ prefix: 'yen:' });
+  assert.deepEqual(accounts.map(({ exponent, available, labels }) => [exponent, available, labels]), [[0, 510n, { tier: 'gold' }], [0, undefined, {}]]);
+  const { sums } = await bank.sumBalances({ labels: { tier: 'gold' } });
+  assert.deepEqual(sums, [{ currency: (await bank.listCurrencies())[1], balance: 501n, accounts: 1 }]);
+  await assert.rejects(bank.closeAccount('yen:ann'), AccountNotEmptyError);
+  assert.equal((await bank.closeAccount('yen:ann', { sweepTo: 'yen:ext' })).legs[0]!.amount, 501n);
+  assert.equal((await bank.getAccount('yen:ann')).state, 'closed');
+});
+
+test('history and watch show other kinds only on request', async () => {
+  const kinds = async (conditions: object) => (await bank.getTransfersPage(conditions)).transfers.map(({ kind }) => kind);
+  assert.deepEqual(new Set(await kinds({})), new Set(['transfer']));
+  assert.deepEqual(await kinds({ kinds: ['empty', 'check'] }), ['empty', 'check']);
+  assert.deepEqual(await kinds({ reference: 'inv-117' }), ['transfer']);
+  assert.deepEqual(await kinds({ valueDateMin: '2026-11-30', valueDateMax: '2026-11-30' }), ['transfer']);
+  const { changes } = await bank.getChangesPage({ after: '0', kinds: ['currency'] });
+  assert.deepEqual(changes.flatMap(({ transfer }) => transfer?.currency ?? []), ['JPY', 'KWD']);
+});
