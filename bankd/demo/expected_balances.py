@@ -4,13 +4,14 @@ It is a second, simpler bank: a dict of balances and a list of acknowledged tran
 node was killed, the cluster is wrong.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
 import attrs
 
 from bankd.client import SyncBankClient, Transfer
-from bankd.types import TransferStatus
+from bankd.types import LegKind
 from bankd.units import format_money
 
 # Opening balances in minor units. Fixed request ids make it harmless to open the accounts again.
@@ -31,20 +32,30 @@ class ExpectedBalances:
             client.create_account(account, initial_balance=balance, request_id=f"demo-{account}")
         return cls({account.account: account.balance for account in client.iter_accounts(system=True)})
 
-    def record(self, transfer: Transfer) -> None:
-        self.acknowledged.append(transfer)
-        if transfer.status is TransferStatus.COMMITTED_OK:
-            self.balances[transfer.source] -= transfer.amount
-            self.balances[transfer.target] += transfer.amount
+    def record(self, *rows: Transfer) -> None:
+        """Take in a transfer, or the legs of a transaction."""
+        for row in rows:
+            if row.kind is LegKind.OPEN and row.ok:
+                self.balances.setdefault(row.source, 0)
+            elif row.kind is LegKind.TRANSFER:
+                self.acknowledged.append(row)
+                if row.ok:
+                    self.balances[row.source] -= row.amount
+                    self.balances[row.target] += row.amount
 
     def differences(self, client: SyncBankClient) -> Iterator[str]:
         """Yield one line for everything where the cluster differs from this record."""
-        found = {account.account: account.balance for account in client.iter_accounts(system=True)}
+        found: dict[str, int] = {}
+        sums = Counter[str]()
+        for account in client.iter_accounts(system=True):
+            found[account.account] = account.balance
+            sums[account.currency] += account.balance
         for name in sorted(self.balances.keys() | found.keys()):
             if self.balances.get(name) != found.get(name):
-                yield f"{name} has {found.get(name)} cents, and {self.balances.get(name)} are expected"
-        if sum(found.values()) != 0:
-            yield f"the sum of all accounts is {sum(found.values())} cents"
+                yield f"{name} has {found.get(name)} minor units, and {self.balances.get(name)} are expected"
+        for code, total in sums.items():
+            if total != 0:
+                yield f"the sum of all accounts in {code or 'the default currency'} is {total} minor units"
         for transfer in self.acknowledged:
             recorded = client.get_transfer_status(transfer.tx_id)
             if recorded is None or (recorded.status, recorded.index) != (transfer.status, transfer.index):

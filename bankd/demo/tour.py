@@ -1,4 +1,4 @@
-"""`bankd demo --tour`: transfers run, the leader is killed meanwhile, and nothing is lost.
+"""`bankd demo --tour`: a split payment and an exchange, then the leader is killed under load, and nothing is lost.
 
 The tour checks every claim that it prints against its own record of the balances (expected_balances.py). A wrong
 balance, a lost or doubled transfer, or a digest that differs ends it with an error that says what was found.
@@ -12,11 +12,13 @@ from typing import Final
 
 import attrs
 
-from bankd.client import SyncBankClient
+from bankd.client import NO_FLOOR, SyncBankClient, Transaction, legs
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
 from bankd.errors import BankError
-from bankd.types import TransferStatus
+from bankd.types import Reason, TransferStatus
+from bankd.units import format_money
 
 TRANSFERS_BEFORE: Final = 300  # acknowledged before the leader is killed
 TRANSFERS_AFTER: Final = 300
@@ -43,6 +45,12 @@ def show(cluster: LocalCluster) -> None:
             f"Accounts: {sample_balances(expected)}", "  (paid out by the system account @opening: the sum of all is 0)"
         )
         move_by_hand(client, expected)
+        if client.cluster.node_status().cluster_version >= TRANSACTIONS_SINCE:
+            open_market(client, expected)
+            split_payment(client, expected)
+            exchange(client, expected)
+        else:
+            say("Transactions are left out: the kept cluster has an older version (bankctl cluster upgrade raises it)")
         killed = lose_the_leader(cluster, client, expected)
         compare(client, expected)
         bring_back(client, cluster, killed)
@@ -71,6 +79,63 @@ def move_by_hand(client: SyncBankClient, expected: ExpectedBalances) -> None:
         f"alice -> bob 25.00: committed at log index {first.index}",
         f"  sent again with the same id: the same answer, from log index {again.index}; the money moved once",
         f"dave -> alice, a cent more than dave has: refused at log index {refused.index}, for insufficient funds",
+    )
+
+
+def open_market(client: SyncBankClient, expected: ExpectedBalances) -> None:
+    """Add yen and the accounts of the next steps, unless a kept cluster has them, and give erin money."""
+    openings = [legs.open(name, exist_ok=True) for name in ("erin", "shop", "fees", "tax")]
+    openings += [
+        legs.open("ext", floor=NO_FLOOR, exist_ok=True),
+        legs.open("ext:yen", currency="JPY", floor=NO_FLOOR, exist_ok=True),
+        legs.open("erin:yen", currency="JPY", exist_ok=True),
+    ]
+    done = client.submit([legs.currency("JPY", exponent=0), *openings, legs.transfer("ext", "erin", 120_00)])
+    expected.record(*done.legs)
+    say(f"Money enters the bank through ext, an account without a floor: {moves(done)}")
+
+
+def split_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
+    """Pay three accounts in one transaction, and then try another whose last leg is a cent too much."""
+
+    def checkout(shop: int, fees: int, tax: int) -> Transaction:
+        shares = {"shop": shop, "fees": fees, "tax": tax}
+        done = client.try_submit([legs.transfer("erin", payee, share) for payee, share in shares.items()])
+        check(done.reason is not None, f"a split payment got no outcome: {done.error}")
+        expected.record(*done.legs)
+        return done
+
+    paid = checkout(87_00, 3_00, 10_00)
+    check(paid.ok, f"a split payment was refused: {paid.error}")
+    left = expected.balances["erin"]
+    refused = checkout(left - 3_00, 1_00, 2_01)
+    check((refused.leg, refused.reason) == (3, Reason.INSUFFICIENT_FUNDS), f"erin paid more than she had: {refused}")
+    check(client.get_balance("erin").balance == left, f"a part of a refused transaction took effect: {refused}")
+    say(
+        f"A split payment, all or nothing: {moves(paid)}",
+        f"  committed as one transaction at log index {paid.index}",
+        f"Another, a cent more than erin has: {moves(refused)}",
+        f"  refused at its leg {refused.leg}, so no leg took effect: erin still has {format_money(left)}",
+    )
+
+
+def exchange(client: SyncBankClient, expected: ExpectedBalances) -> None:
+    done = client.submit(
+        [legs.transfer("erin", "ext", 20_00), legs.transfer("ext:yen", "erin:yen", 3260, currency="JPY")]
+    )
+    expected.record(*done.legs)
+    say(
+        f"An exchange, with a leg for each currency: {moves(done)}",
+        f"  committed as one transaction at log index {done.index}; yen have no decimals",
+    )
+
+
+def moves(transaction: Transaction) -> str:
+    """Describe the transfers of a transaction, each with the decimals of its currency."""
+    return ", ".join(
+        f"{leg.source} -> {leg.target} {format_money(leg.amount, leg.exponent, leg.currency)}"
+        for leg in transaction.legs
+        if leg.target
     )
 
 
@@ -137,7 +202,7 @@ def compare(client: SyncBankClient, expected: ExpectedBalances) -> None:
     check(not differences, "; ".join(differences[:3]))
     say(
         f"Compared with the balances that the demo expects: {sample_balances(expected)}",
-        "  every balance is right and the sum of all accounts is 0",
+        "  every balance is right and the sum of all accounts is 0, in each currency",
         f"  each of {len(expected.acknowledged)} acknowledged transfers is recorded, once, at its log index",
     )
 

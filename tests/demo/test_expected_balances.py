@@ -63,9 +63,9 @@ def remember_another_status(expected):
 
 
 WRONGS = [
-    (lose_a_cent, "alice has 97500 cents, and 97499 are expected"),
-    (invent_an_account, "erin has None cents, and 0 are expected"),
-    (forget_an_account, "carol has 25000 cents, and None are expected"),
+    (lose_a_cent, "alice has 97500 minor units, and 97499 are expected"),
+    (invent_an_account, "erin has None minor units, and 0 are expected"),
+    (forget_an_account, "carol has 25000 minor units, and None are expected"),
     (acknowledge_what_never_was, "; recorded: None"),
     (remember_another_index, "index=999"),
     (remember_another_status, "COMMITTED_OK"),
