@@ -15,6 +15,7 @@ nav:
   - Home: README.md
   - Contents: docs/index.md
   - Use:
+      - Transactions: docs/transactions.md
       - Batches: docs/batch.md
       - History: docs/history.md
       - gRPC: docs/grpc.md

@@ -18,6 +18,8 @@ from bankctl.parsing.parser import Invocation, parse
 from bankd.auth.roles import PAGES as PAGES_SERVED
 from bankd.cli import COMMANDS
 from bankd.commandline.parser import Parser
+from bankd.core.ledger.queries import GetBalance
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankd_page import bankd_page
 from tests.client.fake_server import FakeServer
@@ -103,19 +105,30 @@ def test_the_plan_with_every_kind_of_line_is_one_that_is_tested():
     assert blocks(ROOT / "docs" / "testing.md", "text")[-1] == EVERY_LINE
 
 
+def run_python(page, server):
+    """Run the snippets of a page in order, as a reader would, against one node under another address."""
+    code, addresses = re.subn(r"127\.0\.0\.1:\d+", server.address, "\n".join(blocks(page, "python")))
+    assert addresses >= len(re.findall(r"BankClient\(", code)), "a snippet would talk to a real node"
+    server.reads = CLUSTER_VERSION_NEWEST
+    exec(compile(code, page.name, "exec"), {"__name__": "page"})
+    return code
+
+
 def test_python_of_the_readme_runs_as_it_stands(capsys):
-    """In order, as a reader would, against one node under another address. bob is there from the section before."""
-    snippets = blocks(ROOT / "README.md", "python")
     with FakeServer() as server:
-        server.bank.open_account("bob", 0)
-        for snippet in snippets:
-            code, addresses = re.subn(r"127\.0\.0\.1:\d+", server.address, snippet)
-            assert addresses, "the snippet would talk to a real node"
-            exec(compile(code, "README.md", "exec"), {"__name__": "readme"})
-    assert len(snippets) == 2
+        server.bank.open_account("bob", 0)  # from the section before
+        run_python(ROOT / "README.md", server)
     printed = capsys.readouterr().out.splitlines()
-    assert len(printed) == 100
-    assert {line.partition(" ")[2] for line in printed} == {"paid"}
+    assert [line.partition(" ")[2] for line in printed] == ["paid"] * 100
+    assert server.bank.ledger.read(GetBalance("tax")).balance == 10_00
+
+
+def test_python_of_the_page_on_transactions_prints_what_its_comments_say(capsys):
+    with FakeServer() as server:
+        code = run_python(ROOT / "docs" / "transactions.md", server)
+    said = re.findall(r"print\(.*\)  # (.*)", code)
+    assert said
+    assert capsys.readouterr().out.splitlines() == said
 
 
 def test_reference_of_bankctl_is_what_its_table_says():
