@@ -1,12 +1,14 @@
 """History files as plain values: what a driver does for a ledger, without a disk."""
 
 from bisect import bisect_left, bisect_right
+from collections import Counter
 
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
+    BalancesWanted,
     Filed,
     FiledTransfer,
     HistoryFile,
@@ -73,7 +75,20 @@ class Files:
 
     def answer(self, wanted):
         self.read += 1
+        if isinstance(wanted, BalancesWanted):
+            return self._past_balances(wanted)
         return self._rows(wanted) if isinstance(wanted, RowsWanted) else self._page(wanted)
+
+    def _past_balances(self, wanted):
+        """Take back the transfers that came after the log index."""
+        balances = Counter(
+            {number: one.balance for number, one in zip(wanted.numbers, wanted.page.records, strict=True)}
+        )
+        for transfer in self.transfers[self._first_row(wanted.at_index + 1) : wanted.end]:
+            if transfer.record.status is OK:
+                balances[transfer.source] += transfer.record.amount
+                balances[transfer.target] -= transfer.record.amount
+        return PageRead((), tuple([balances[number] for number in wanted.numbers]), None, None, 0)
 
     def _rows(self, wanted):
         transfers, returned = {}, {}
@@ -137,7 +152,14 @@ class Files:
 
 def matches(query, record):
     has_text = any(query.text.lower() in record.optional.get(name, "").lower() for name in ("memo", "reference"))
-    return has_text and (not query.statuses or record.status in query.statuses)
+    day, first, last = record.optional.get("value_date", ""), query.value_date_min, query.value_date_max
+    return (
+        has_text
+        and (not query.statuses or record.status in query.statuses)
+        and record.kind in (query.kinds or ["transfer"])
+        and query.reference in ("", record.optional.get("reference"))
+        and (not (first or last) or (day != "" and first <= day <= (last or day)))
+    )
 
 
 def filed_transfer(rows, entries):

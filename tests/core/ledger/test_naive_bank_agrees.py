@@ -36,8 +36,8 @@ entries = st.lists(st.lists(commands, max_size=4), max_size=12)
 OPENED = [create("a", 100), create("b", 100)]
 
 
-def texts_in(optional):
-    return [optional.get(name, "") for name in ("memo", "reference", "reverses")]
+def leg_of(source, target, amount, optional):
+    return {"kind": "transfer", "source": source, "target": target, "amount": amount, **optional}
 
 
 def naive_answers(naive, command):
@@ -46,7 +46,7 @@ def naive_answers(naive, command):
             return [naive.create(account, initial, request_id)]
         case SubmitTransfers():
             rows = map(command.row, range(len(command)))
-            return [naive.transfer(*required, *texts_in(optional)) for *required, optional in rows]
+            return [naive.transfer(tx_id, leg_of(*fields)).answer for tx_id, *fields in rows]
         case _:
             return ["malformed"]
 
@@ -67,7 +67,7 @@ def assert_invariants(real, naive):
     assert real.ledger.imbalance() == 0 == sum(balances.values())  # M1
     assert all(balance >= 0 for account, balance in balances.items() if account != "@opening")  # M2
     assert all(INT64_MIN <= balance <= INT64_MAX for balance in balances.values())  # K9
-    assert real.ledger.transfer_count == len(naive.transfers)  # M3: one id, one record
+    assert real.ledger.transfer_count == len(naive.rows)  # M3: one id, one record
     assert real.ledger.account_count == len(naive.balances) - 1
 
 
@@ -75,19 +75,18 @@ def assert_invariants(real, naive):
 @given(entries)
 def test_a_recorded_transfer_is_read_back_as_it_was_first_answered(drawn):
     real, naive = Bank(), NaiveBank()
-    first_index = {}
     for entry in [OPENED, *drawn]:
         real.apply(*entry)
+        naive.index += 1
         for command in entry:
             naive_answers(naive, command)
-        first_index |= {id_: real.ledger.applied_index for id_ in naive.transfers if id_ not in first_index}
-    for tx_id, (fields, answer) in naive.transfers.items():
+    for tx_id, row in naive.rows.items():
         record = real.status(tx_id)
-        assert (record.source, record.target, record.amount, *texts_in(record.optional)) == fields
+        assert leg_of(record.source, record.target, record.amount, record.optional) == row.sent
         returned = naive.reversals(tx_id)
         assert (record.reversed, record.reversals) == (sum(returned.values()), tuple(returned))
-        assert said_of(record.status, record.available) == answer
-        assert (record.index, record.time_ns) == (first_index[tx_id], 1_000 * first_index[tx_id])
+        assert said_of(record.status, record.available) == row.answer
+        assert (record.index, record.time_ns) == (row.index, 1_000 * row.index)
 
 
 def said_of(status, available):
