@@ -17,7 +17,6 @@ from bankctl.printing.output import BOLD, RED, styled, visible
 from bankctl.printing.table import GAP, aligned, filled, width
 from bankd.client.results import rfc3339
 from bankd.cluster_view import ClusterView, log_time_warning, problem_of, unfinished_change, warning_of
-from bankd.units import format_money
 
 BARS: Final = "▁▂▃▄▅▆▇█"
 ASCII_BARS: Final = ".:-=+*#@"
@@ -83,7 +82,7 @@ def head(sample: Sample, room: int) -> Iterator[Line]:
         [
             f"{rfc3339(sample.time_ns)[:19]}Z",
             f"accounts {latest_status.accounts}",
-            f"sum {format_money(view.imbalance)}",
+            f"sum {view.sum_in_words}",
             f"commit {latest_status.commit_index}",
         ],
         room,

@@ -14,7 +14,7 @@ from bankctl import contexts
 from bankctl.contexts import Target
 from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, usage
 from bankctl.parsing.parser import TOKEN_VARIABLE, Options
-from bankctl.printing.output import Host, Printer, Record
+from bankctl.printing.output import Host, Listing, Printer, Record
 from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
 
@@ -165,10 +165,15 @@ class CommandContext:
                 raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.go_on)) from None
             raise
 
-    def conclude(self, record: Record) -> None:
+    def conclude(self, result: Record | Listing) -> None:
         """Print the result of a command whose writes are complete. If stdout fails, the error has the result."""
-        self.reached = Reached(f"the command is complete: {record.text}", "do not run it again")
-        self.printer.record(record)
+        summary = result if isinstance(result, Record) else result.head
+        assert summary is not None, "the result of a write has a head"
+        self.reached = Reached(f"the command is complete: {summary.text}", "do not run it again")
+        if isinstance(result, Record):
+            self.printer.record(result)
+        else:
+            self.printer.listing(result)
 
 
 def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> T:

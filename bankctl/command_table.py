@@ -1,7 +1,7 @@
 """The table of all commands of bankctl, with their arguments, flags and help texts.
 
-To add a command, add it here and write its function. The parser, --help, completion and docs/bankctl.md are made from
-this table.
+To add a command, add it here or to one of the two parts of this table in `parsing`, and write its function. The parser,
+--help, completion and docs/bankctl.md are made from the table.
 """
 
 from typing import Final
@@ -9,19 +9,38 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
-from bankctl.money import parse_amount, parse_money
+from bankctl.money import parse_money
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
+from bankctl.parsing.operator_table import OPERATOR_COMMANDS, REMOTE
+from bankctl.parsing.transaction_table import (
+    ACCOUNT,
+    ADD_CURRENCY,
+    CLOSE_ACCOUNT,
+    CURRENCY,
+    HOW_TO_PAY,
+    LABEL,
+    MEMO,
+    PAYMENT,
+    REFERENCE,
+    SETTINGS,
+    SUBMIT,
+    UPDATE_ACCOUNT,
+    VALUE_DATE,
+)
 from bankctl.periods import parse_moment, parse_month, parse_zone
 from bankctl.values import (
+    KINDS,
+    check_amount,
     one_of,
     parse_columns,
-    parse_context,
     parse_count,
     parse_duration,
     parse_encoding,
     parse_endpoints,
+    parse_kinds,
     parse_read_mode,
     parse_run,
+    to_kinds,
 )
 
 COMPLETE: Final = "__complete"  # called by the completion scripts
@@ -54,9 +73,6 @@ GLOBAL_FLAGS: Final = (
     Flag("--version", "show the version of bankctl", short="-V"),
 )  # fmt: skip
 
-# What a command ignores that asks no node.
-REMOTE: Final = ("--context", "--endpoints", "--cluster", "--ca", "--certificate", "--key", "--token-file", "--timeout")
-
 READ: Final = Flag(
     "--read", "linearizable, stale, bounded:TIME or at-least:INDEX", "MODE", parse_read_mode, "linearizable", READS, env="BANKCTL_READ",
 )  # fmt: skip
@@ -67,9 +83,23 @@ TIMEZONE: Final = Flag(
     "--timezone", "time zone of the times that you give, such as Europe/Zurich", "ZONE", parse_zone, "UTC"
 )
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
+KIND: Final = Flag(
+    "--kind", "rows of these kinds instead of transfers alone: transfer, open, update, check, currency, transaction, empty, or all", "KIND,...",
+    parse_kinds, offers=KINDS, collect=to_kinds,
+)  # fmt: skip
+WIDE: Final = Flag(
+    "--wide", "always give CSV the columns for currencies, labels and transactions (default: if they are in use)"
+)
+ORDERS: Final = ("time", "value-date")
+STATEMENT_ABOUT: Final = """\
+Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid.
+
+By value date, a transfer that has none counts on the day on which it was recorded, in --timezone. A later transfer may be dated back into any period,
+so this statement names its log index, and --at-index repeats it."""
 HISTORY_ABOUT: Final = """\
 The oldest transfer comes first. With an account, each line has its balance after the transfer. The list ends with what was recorded when the command
-began. A transfer that was refused because an account did not exist belongs to the other account alone."""
+began. A transfer that was refused because an account did not exist belongs to the other account alone. Refusals for the state or the currency of an
+account, or for a ceiling, count for --status as invalid-account (closed, another currency) or limit-exceeded (all others)."""
 WATCH_ABOUT: Final = """\
 Shows the changes in the order of the log, and waits for the next one. If the nodes stop answering, it tries again. Each line has the position of its
 change. To continue after a restart, pass the position of the last change that you handled with --after. With -o json, each line is a JSON object.
@@ -80,16 +110,18 @@ Files are read as spreadsheets and Windows save them. All rows are checked befor
 continues, and says which accounts it had opened before."""
 EXPORT_ABOUT: Final = """\
 Writes what `bankctl watch --after 0` shows, up to the moment when the command started. If it is interrupted, run it again: it continues after the last
-complete line. In the same way it adds new changes to an older file; --since counts only for a new one. A file that is from another bank, or was exported with another --account, is refused."""
+complete line. In the same way it adds new changes to an older file; --since counts only for a new one. A file that is from another bank, or was exported with another --account, is refused.
 
-ACCOUNT: Final = Argument("account", "ACCOUNT", "the account's id")
+A new file has all kinds of rows, and the columns for currencies, settings and transactions if one of its rows needs them. An existing file keeps its
+columns. If it has none for currencies, the export stops at the first change in another currency, with exit code 2."""
+
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
-MEMO: Final = Flag("--memo", "text that is kept with the transfer, such as 'rent March'", "TEXT", default="")
-REFERENCE: Final = Flag("--reference", "the same for a reference, such as the number of an invoice", "TEXT", default="")
 REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was
 returned of it. All reversals of a transfer together never return more than it moved, so a full reversal that is repeated is refused.
-**A part is returned again each time**, unless you give the reversal an id with --tx-id."""
+**A part is returned again each time**, unless you give the reversal an id with --tx-id.
+
+For a whole transaction, one new transaction returns what is left of each of its transfers, last first. Its other legs are not undone."""
 FILE: Final = Argument("file", "FILE", "a .csv or .jsonl file, or - for stdin", takes_file=True)
 FILE_FORMAT: Final = Flag(
     "--format", "csv or jsonl (default: by the name of the file)", "FORMAT", one_of(FILE_FORMATS), offers=FILE_FORMATS
@@ -111,71 +143,44 @@ sent again after a crash: it continues, and nothing is paid twice. To pay the sa
 
 Files that version 0.1.0 sent are recognised, with two exceptions, which are paid again: a file without ids that was saved in another form
 since, and ids whose spaces were removed since, unless each had one space, in front."""
-SAVE_ABOUT: Final = """\
-Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and sound. It holds all writes that
-were acknowledged before the command. If no quorum answers, this cannot be known: then --stale saves the state of the most
-up-to-date node that answers, and the latest writes may be missing.
-
-Old transfers never change. So with --to-dir each backup adds a small file to DIR, and the history files that are not there yet. Delete old backups
-(.state) as you like, but no .rows file that a backup still needs.
-
-If the connection is lost, the download continues over a new one. If the node does not come back, the command starts again with another node."""
-STALE: Final = Flag("--stale", "ask one node, and no quorum: the latest acknowledged writes may be missing")
-
-CONTEXT: Final = Argument("name", "NAME", "the context", parse_context)
-CONTEXT_ABOUT: Final = """\
-Saves the flags --endpoints, --cluster, --ca, --certificate, --key and --token-file, or the values of their variables. After `bankctl context use
-NAME` every command takes from it what neither a flag nor a variable gives. Certificates and keys stay where they are; the token is copied into the
-file of the contexts, bankctl/contexts.json in $XDG_CONFIG_HOME or ~/.config, which only you can read."""
-
-NEW_NODE: Final = Argument("node", "NODE", "its node.id")
-ADDRESS: Final = Flag(
-    "--address", "address where the other nodes reach it (default: the one that it announces)", "HOST:PORT", default=""
-)
-DRY_RUN: Final = Flag("--dry-run", "show the resulting members, or why the change is refused, and change nothing")
-YES: Final = Flag("--yes", "do not ask for confirmation")
-TOP_ABOUT: Final = """\
-On a terminal it draws the newest sample in place. Elsewhere it prints each sample: as plain lines, with -o json as one object in a line, and with
--o csv as one record for each node. `commit` is the median time from when the leader gets a write until a majority has stored it, `read` the time of one
-linearizable read, as this machine sees it. Changes are listed from the start of the command on. Ctrl-C ends it with exit code 130, q with 0."""
-UPGRADE_ABOUT: Final = """\
-Run it once when all nodes run the new program. It raises the cluster version, and is refused if a member does not answer or cannot read the new
-version. Before, each node can go back to its old program. Afterwards none can."""
-ADD_ABOUT: Final = """\
-Start the node with cluster.join first. It receives all data, and votes once it has caught up. If the command is interrupted, run it again: it
-continues."""
-REPLACE_ABOUT: Final = """\
-The new node first receives all data. Then it votes in place of the old one, in one step.
-
-Without NEW, the same node joins again with an empty disk, because it lost its own. It may be running already, or be started while the command
-waits for it."""
 
 COMMANDS: Final = (
     Command(
         ("account", "create"), "open an account", "bankctl.commands.accounts:create",
-        ("account create acct1 --initial 12.50", "account create acct2 -o json"),
+        ("account create acct1 --initial 12.50", "account create ext:yen --currency JPY --floor none"),
         (ACCOUNT,),
-        (Flag("--initial", "opening balance", "AMOUNT", parse_money, "0.00"),),
+        (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, LABEL),
+        about="An account that is opened with a currency or settings begins with the balance 0. Its money comes from an account with --floor none.",
     ),
+    UPDATE_ACCOUNT,
+    CLOSE_ACCOUNT,
     Command(
         ("account", "import"), "open the accounts of a file", "bankctl.commands.account_import:import_accounts",
         ("account import accounts.csv", "account import - --format jsonl < accounts.jsonl"), (FILE,),
         (FILE_FORMAT, ENCODING, IGNORE), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
-        ("account", "show"), "show an account and how it was opened", "bankctl.commands.accounts:show",
+        ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts:show",
         ("account show acct1", "account show acct1 --read stale"), (ACCOUNT,), (READ,),
     ),
     Command(
         ("account", "list"), "list accounts, sorted by id", "bankctl.commands.accounts:list_all",
-        ("account list --limit 20", "account list --system -o csv"), (),
+        ("account list --system -o csv", "account list --prefix shop: --label tier=gold --sum"), (),
         (
             Flag("--after", "list only accounts after this one", "ACCOUNT", default=""),
             Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
+            Flag("--prefix", "only accounts whose id begins with this", "TEXT"),
+            attrs.evolve(LABEL, summary="only accounts that have this label; may be repeated"),
             Flag("--system", "include system accounts, which begin with @"),
-            READ,
+            Flag("--sum", "instead of the accounts, show the sum of their balances for each currency"),
+            WIDE, READ,
         ),
         timeout_s=None,
+    ),
+    ADD_CURRENCY,
+    Command(
+        ("currency", "list"), "list the currencies and their decimals", "bankctl.commands.accounts:list_currencies",
+        ("currency list", "currency list -o json"), (), (READ,),
     ),
     Command(
         ("balance",), "show the balance of an account", "bankctl.commands.accounts:balance",
@@ -195,6 +200,8 @@ COMMANDS: Final = (
             SINCE, UNTIL, TIMEZONE,
             Flag("--status", "only transfers with this outcome", "OUTCOME", one_of(OUTCOMES), offers=OUTCOMES),
             Flag("--text", "only transfers whose memo or reference contains this, in upper or lower case", "TEXT", default=""),
+            Flag("--reference", "only transfers with exactly this reference", "TEXT"),
+            KIND, WIDE,
             Flag("--newest-first", "begin with the newest transfer"),
             Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
             READ,
@@ -202,11 +209,15 @@ COMMANDS: Final = (
         about=HISTORY_ABOUT, timeout_s=None,
     ),
     Command(
-        ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.history:statement",
-        ("statement acct1 --month 2026-11", "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv"), (ACCOUNT,),
-        (Flag("--month", "a month, such as 2026-11", "MONTH", parse_month), SINCE, UNTIL, TIMEZONE, READ),
-        about="Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid.",
-        timeout_s=None,
+        ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.statement:statement",
+        ("statement acct1 --month 2026-11 --by value-date", "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv"), (ACCOUNT,),
+        (
+            Flag("--month", "a month, such as 2026-11", "MONTH", parse_month), SINCE, UNTIL, TIMEZONE,
+            Flag("--by", "time or value-date: what decides the period and the order of a transfer", "ORDER", one_of(ORDERS), "time", ORDERS),
+            Flag("--at-index", "by value date, only what was recorded up to this log index", "INDEX", parse_count),
+            WIDE, READ,
+        ),
+        about=STATEMENT_ABOUT, timeout_s=None,
     ),
     Command(
         ("watch",), "show every opened account and decided transfer as it comes", "bankctl.commands.watch:watch",
@@ -215,7 +226,7 @@ COMMANDS: Final = (
         (
             Flag("--after", "show the changes after this position or log index; 0 is the beginning of the bank (default: only new changes)", "POSITION"),
             Flag("--limit", "end after this many changes (default: at Ctrl-C)", "COUNT", parse_count),
-            READ,
+            KIND, WIDE, READ,
         ),
         about=WATCH_ABOUT, timeout_s=None,
     ),
@@ -227,6 +238,7 @@ COMMANDS: Final = (
             Flag("--account", "only the opening of this account, and the transfers from or to it", "ACCOUNT"),
             SINCE, UNTIL, TIMEZONE, FILE_FORMAT,
             Flag("--force", "replace FILE if it exists"),
+            attrs.evolve(WIDE, summary="give a new file all columns, so that it can later take any change"),
             READ,
         ),
         about=EXPORT_ABOUT, timeout_s=None,
@@ -234,33 +246,30 @@ COMMANDS: Final = (
     Command(
         ("transfer",), "move money from one account to another", "bankctl.commands.transfers:transfer",
         ("transfer acct1 acct2 30.00", "transfer acct1 acct2 30.00 --tx-id rent-2025-01"),
-        (
-            Argument("source", "FROM", "the account that pays"),
-            Argument("target", "TO", "the account that is paid"),
-            Argument("amount", "AMOUNT", "such as 12.50", parse_amount),
-        ),
+        PAYMENT,
         (
             Flag("--tx-id", "id of this transfer (default: a new one)", "ID"),
-            MEMO, REFERENCE,
+            MEMO, REFERENCE, VALUE_DATE, LABEL, *HOW_TO_PAY,
         ),
         about=TX_ID_ABOUT,
     ),
+    SUBMIT,
     Command(
-        ("reverse",), "return the money of a transfer, or a part of it", "bankctl.commands.transfers:reverse",
+        ("reverse",), "return the money of a transfer or a transaction, or a part of it", "bankctl.commands.transfers:reverse",
         ("reverse rent-2025-01", "reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back"),
-        (Argument("original", "TX_ID", "the id of the transfer to reverse"),),
+        (Argument("original", "TX_ID", "the id of a transfer, of a leg such as order-7#2, or of a whole transaction"),),
         (
-            Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", parse_amount),
+            Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
             Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
             MEMO, REFERENCE,
         ),
         about=REVERSE_ABOUT,
     ),
     Command(
-        ("status",), "show the outcome of a transfer", "bankctl.commands.transfers:status",
+        ("status",), "show the outcome of a transfer, or a transaction with its legs", "bankctl.commands.transfers:status",
         ("status rent-2025-01", "status rent-2025-01 -o json"),
-        (Argument("tx_id", "TX_ID", "the transfer's id"),), (READ,),
-        about="The exit code is 0 if the transfer was committed, 1 if it was refused, and 3 if it is not recorded.",
+        (Argument("tx_id", "TX_ID", "the id of the transfer or the transaction"),), (READ,),
+        about="The exit code is 0 if it was committed, 1 if it was refused, and 3 if it is not recorded.",
     ),
     Command(
         ("batch",), "send the transfers of a file", "bankctl.commands.batch:batch",
@@ -276,123 +285,7 @@ COMMANDS: Final = (
         ),
         about=BATCH_ABOUT, timeout_s=None,
     ),
-    Command(
-        ("cluster", "status"), "show the leader and the state of every node", "bankctl.commands.cluster:status",
-        ("cluster status", "cluster status -o json"),
-    ),
-    Command(
-        ("cluster", "members"), "list all nodes, also dead ones and those that wait to be added", "bankctl.commands.cluster:members",
-        ("cluster members", "cluster members -o csv"),
-    ),
-    Command(
-        ("cluster", "health"), "check that all nodes answer and agree", "bankctl.commands.cluster:health",
-        ("cluster health", "cluster health --wait --timeout 5m"), (),
-        (Flag("--wait", "repeat until all checks pass, for at most 60 s or --timeout", timeout_s=60.0),),
-        about="Asks every node, and makes one linearizable read, which needs a quorum. The exit code is 8 if a check fails.",
-    ),
-    Command(
-        ("cluster", "top"), "watch the cluster: nodes, throughput, latency, elections", "bankctl.commands.top:top",
-        ("cluster top", "cluster top --interval 10s -o json"), (),
-        (
-            Flag("--interval", "time between two samples", "TIME", parse_duration, "1s"),
-            Flag("--count", "end after this many samples (default: at q or Ctrl-C)", "COUNT", parse_count),
-        ),
-        about=TOP_ABOUT, timeout_s=None,
-    ),
-    Command(
-        ("cluster", "transfer-leader"), "hand leadership to another node", "bankctl.commands.cluster:transfer_leader",
-        ("cluster transfer-leader", "cluster transfer-leader n2"),
-        (Argument("node", "NODE", "the new leader (default: the most up-to-date voter)", required=False, may_be_empty=True),),
-    ),
-    Command(
-        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.cluster:upgrade",
-        ("cluster upgrade", "cluster upgrade -o json"), about=UPGRADE_ABOUT,
-    ),
-    Command(
-        ("cluster", "add-node"), "add a running node to the cluster", "bankctl.commands.members:add_node",
-        ("cluster add-node n4", "cluster add-node n4 --address 10.0.0.4:7401 --learner"), (NEW_NODE,),
-        (ADDRESS, Flag("--learner", "it receives all data, and does not vote"), DRY_RUN),
-        about=ADD_ABOUT, timeout_s=None,
-    ),
-    Command(
-        ("cluster", "promote"), "let a learner vote", "bankctl.commands.members:promote",
-        ("cluster promote n4", "cluster promote n4 -o json"), (Argument("node", "NODE", "the learner"),),
-        about="Waits until the node has caught up.", timeout_s=None,
-    ),
-    Command(
-        ("cluster", "replace-node"), "replace a node by a new one, or by itself with an empty disk", "bankctl.commands.members:replace_node",
-        ("cluster replace-node n3 n4", "cluster replace-node n3 --yes"),
-        (
-            Argument("old", "OLD", "the node to replace"),
-            Argument("new", "NEW", "its replacement (default: the same node, with an empty disk)", required=False),
-        ),
-        (ADDRESS, DRY_RUN, YES), about=REPLACE_ABOUT, timeout_s=None,
-    ),
-    Command(
-        ("cluster", "remove-node"), "remove a node from the cluster", "bankctl.commands.members:remove_node",
-        ("cluster remove-node n3", "cluster remove-node n3 --dry-run"), (Argument("node", "NODE", "the node to remove"),),
-        (DRY_RUN, YES), about="The removed node ends by itself. The removal is refused if the other nodes would have no quorum.", timeout_s=None,
-    ),
-    Command(
-        ("snapshot", "trigger"), "make a node take a snapshot", "bankctl.commands.snapshot:trigger",
-        ("snapshot trigger", "snapshot trigger n2 -o json"),
-        (Argument("node", "NODE", "which node (default: the leader)", required=False),), (STALE,),
-        about="Waits until the snapshot is durable on the node, which may then delete the log before it.", timeout_s=300.0,
-    ),
-    Command(
-        ("snapshot", "save"), "save a backup of the whole bank to a file", "bankctl.commands.snapshot:save",
-        ("snapshot save bank.snap", "snapshot save --to-dir backups"),
-        (Argument("file", "FILE", "the file to write, with everything", required=False, takes_file=True),),
-        (
-            Flag("--to-dir", "write to this folder instead, and only what it lacks", "DIR"),
-            Flag("--node", "node to take it from (default: the leader, if there is one)", "NODE"),
-            Flag("--force", "replace FILE, or what DIR has of another cluster under the same name"),
-            STALE,
-        ),
-        about=SAVE_ABOUT, timeout_s=None,
-    ),
-    Command(
-        ("snapshot", "show"), "check a backup and show what it holds", "bankctl.commands.snapshot:show",
-        ("snapshot show bank.snap", "snapshot show bank.snap -o json"),
-        (Argument("file", "FILE", "a backup, or a node's own .snap file", takes_file=True),),
-        about="Reads and replays the whole file, as a node would. Needs no cluster. The exit code is 8 if the file is damaged.", timeout_s=None,
-        ignores=REMOTE,
-    ),
-    Command(
-        ("audit",), "check that balances add up to 0 and all nodes have the same state", "bankctl.commands.audit:audit",
-        ("audit", "audit -o json"),
-        about="Compares all nodes at one log index. The exit code is 8 if the sum is not 0, if two nodes differ, or if a node does not answer.", timeout_s=30.0,
-    ),
-    Command(
-        ("bench", "run"), "measure transfers against a running cluster", "bankctl.commands.bench:run",
-        ("bench run --duration 10s --verify", "bench run --concurrency 8 --batch 1000"), (),
-        (
-            Flag("--concurrency", "callers at the same time", "COUNT", parse_count, "64"),
-            Flag("--batch", "transfers in each call", "COUNT", parse_count, "1"),
-            Flag("--duration", "how long to send transfers", "TIME", parse_duration, "30s"),
-            Flag("--accounts", "accounts to open and use", "COUNT", parse_count, "1000"),
-            Flag("--verify", "check balances and outcomes afterwards"),
-        ),
-        about="Opens new accounts, which stay in the ledger.", timeout_s=None,
-    ),
-    Command(
-        ("context", "add"), "save a cluster's addresses, its CA, and your token or certificate", "bankctl.commands.contexts:add",
-        ("context add bank --endpoints 10.0.0.1:7401 --ca ca.pem --token-file -", "context add local"),
-        (CONTEXT,), (Flag("--replace", "replace the context if it exists"),), about=CONTEXT_ABOUT, ignores=("--context", "--timeout"),
-    ),
-    Command(
-        ("context", "use"), "use a saved context from now on", "bankctl.commands.contexts:use",
-        ("context use bank", "context use default"), (CONTEXT,),
-        about="The context `default` is always there, and saves nothing: flags and variables alone count.", ignores=REMOTE,
-    ),
-    Command(
-        ("context", "list"), "list the saved contexts", "bankctl.commands.contexts:list_all",
-        ("context list", "context list -o json"), ignores=REMOTE,
-    ),
-    Command(
-        ("context", "remove"), "remove a saved context", "bankctl.commands.contexts:remove",
-        ("context remove bank", "context remove bank -q"), (CONTEXT,), ignores=REMOTE,
-    ),
+    *OPERATOR_COMMANDS,
     Command(
         ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
         ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
@@ -407,6 +300,7 @@ COMMANDS: Final = (
 GROUPS: Final = (
     Group((), "the command line of a bank-cluster", ("balance acct1", "cluster status --endpoints 127.0.0.1:7411")),
     Group(("account",), "accounts", ("account create acct1 --initial 12.50", "account list")),
+    Group(("currency",), "currencies", ("currency add JPY --exponent 0", "currency list")),
     Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
     Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
     Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),

@@ -7,13 +7,14 @@ A command that writes keeps a `Reached` in its context. Whatever cuts it short, 
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 import attrs
 
 from bankd import errors
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
-from bankd.types import REVERSALS_MAX
+from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
 from bankd.units import format_money
 
 NOTHING_CHANGED: Final = "nothing was changed"
@@ -143,14 +144,14 @@ def refusal(reason: str, message: str, hint: str = "") -> CommandFailed:
     return CommandFailed(Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, hint))
 
 
-def failure_of(error: BankError) -> Failure:
-    """The Failure of a client's error."""
+def failure_of(error: BankError, exponent: int | None = None) -> Failure:
+    """The Failure of a client's error. `exponent` is that of its currency, if it names one."""
     code = exit_code(error)
     return Failure(
         exit=code,
         code=error.code,
         reason=error.reason,
-        message=message_of(error),
+        message=message_of(error, exponent),
         hint=hint_of(error, code),
         retryable=error.retryable,
         metadata=error.metadata,
@@ -163,14 +164,21 @@ def failure_of_file(error: NodeError) -> Failure:
     return Failure(error.exit_code, code, error.reason, str(error))
 
 
-def message_of(error: BankError) -> str:
+def message_of(error: BankError, exponent: int | None = None) -> str:
     metadata = error.metadata
+    if exponent is None and "currency" in metadata:
+        return str(error)  # which says that its amounts are minor units
+    money = partial(
+        format_money,
+        exponent=DEFAULT_CURRENCY.exponent if exponent is None else exponent,
+        code=metadata.get("currency", ""),
+    )
     if isinstance(error, errors.InsufficientFunds) and {"from", "available", "needed"} <= metadata.keys():
-        return f"{metadata['from']} has {format_money(error.available)}, {format_money(error.needed)} needed"
+        return f"{metadata['from']} has {money(error.available)}, {money(error.needed)} needed"
     if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and "limit" not in metadata:
         if not error.left:
             return f"nothing of transfer {metadata['reverses']} could be reversed"
-        left, needed = format_money(error.left), format_money(int(metadata["needed"]))
+        left, needed = money(error.left), money(int(metadata["needed"]))
         return f"{left} of transfer {metadata['reverses']} is left to reverse, {needed} needed"
     return str(error)
 
@@ -181,6 +189,8 @@ def hint_of(error: BankError, code: Exit) -> str:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
         advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes
         return f"{advice}; see: bankctl status {error.metadata['reverses']}"
+    if isinstance(error, errors.UnknownCurrency):
+        return "see bankctl currency list, and bankctl currency add"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"transfer {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):

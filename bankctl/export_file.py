@@ -43,11 +43,28 @@ class Lines:
         """Of every line, as far as they are known."""
         return b"" if self.is_csv else b'{"position":"'
 
-    def as_in(self, stream: BinaryIO, columns_min: int) -> "Lines":
-        """Return the lines of an existing file. A CSV file keeps its columns if the program has added more since."""
+    @property
+    def is_wide(self) -> bool:
+        """Whether the file has the columns for currencies and transactions."""
+        return any(column.rare for column in self.columns)
+
+    @property
+    def narrow(self) -> "Lines":
+        """The same without these columns, as earlier programs wrote it."""
+        return Lines([column for column in self.columns if not column.rare], self.is_csv)
+
+    def as_in(self, stream: BinaryIO) -> "Lines | None":
+        """Return the lines of an existing file, which keeps its columns, or None if it has no whole line yet.
+
+        JSON lines have no header. There, every line of a wide file has an exponent.
+        """
         first_line = stream.readline(LINE_BYTES_MAX)
-        earlier = [Lines(self.columns[:count], self.is_csv) for count in range(columns_min, len(self.columns))]
-        return next((lines for lines in earlier if self.is_csv and lines.head == first_line), self)
+        if not first_line.endswith(b"\n"):
+            return None
+        if not self.is_csv:
+            return self if b'"exponent":' in first_line else self.narrow
+        earlier = [Lines(self.columns[:count], True) for count in range(len(self.narrow.columns), len(self.columns))]
+        return next((lines for lines in earlier if lines.head == first_line), self)
 
     def encode(self, rows: Iterable[Row]) -> bytes:
         if self.is_csv:
@@ -131,6 +148,10 @@ class ExportFile:
         places = [self._lines.place_of(line) for line in (*samples, *last_lines)]
         if places != sorted(places):
             raise NotContinuable("its lines were put into another order")
+
+    def begin_again(self, lines: Lines) -> None:
+        """Let the next `write` replace all that the file has."""
+        self._lines, self._has_begun, self._end = lines, False, 0
 
     def write(self, rows: Sequence[Row]) -> None:
         """Append rows. The first call also removes an incomplete last line, and writes the header if it is missing."""

@@ -38,6 +38,10 @@ class Lookups:
         found = self._ask_each("get_account", names, at_least=at_least)
         return {name: account.created_index for name, account in found.items()}
 
+    def settings(self, names: Collection[str], *, at_least: int | None = None) -> Sequence[Account]:
+        """Those of these accounts that exist, with their present settings."""
+        return [*self._ask_each("get_account", names, at_least=at_least).values()]
+
     def currencies(self, *, at_least: int | None = None) -> tuple[Currency, ...]:
         """All currencies of the bank, the default one first. `at_least`: as of this index or later."""
         try:

@@ -4,16 +4,32 @@ Each function returns the value, or raises ValueError with a sentence that says 
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from datetime import date
+from itertools import chain
 from typing import Final
 from unicodedata import normalize
 
+from bankctl.money import parse_amount, parse_signed
 from bankd.commandline.output import suggestion
-from bankd.types import LINEARIZABLE, AtLeast, Bounded, LogIndex, ReadMode, Stale
+from bankd.types import (
+    CURRENCY_BYTES_MAX,
+    EXPONENT_MAX,
+    LINEARIZABLE,
+    AtLeast,
+    Bounded,
+    LegKind,
+    LogIndex,
+    ReadMode,
+    Stale,
+)
 from bankd.units import SECONDS_PER_UNIT, parse_quantity
 
 RUN_BYTES_MAX: Final = 60  # an id of 128 bytes also holds "batch", 32 digits and a number
 INDEX_MAX: Final = 2**64 - 1  # a log index is a u64 on the wire
+NO_BOUND: Final = "none"  # as a floor or a ceiling
+KINDS: Final = (*(kind.value for kind in LegKind), "all")
 
 _COUNT = re.compile(r"[0-9]{1,20}", re.ASCII)
 
@@ -80,6 +96,77 @@ def parse_columns(text: str) -> tuple[str, ...]:
     from bankctl.batch.layout import to_key
 
     return tuple(to_key(name) for name in text.split(",") if name)
+
+
+def check_amount(text: str) -> str:
+    """An amount to move. It stays a text until its currency is known."""
+    return _in_some_currency(text, parse_amount)
+
+
+def check_balance(text: str) -> str:
+    """The same for an amount that may be 0 or negative."""
+    return _in_some_currency(text, parse_signed)
+
+
+def check_bound(text: str) -> str:
+    """The same for a floor or a ceiling, which may be `none`."""
+    return text if text == NO_BOUND else check_balance(text)
+
+
+def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
+    for exponent in range(EXPONENT_MAX + 1):
+        with suppress(ValueError):
+            parse(text, exponent)
+            return text
+    parse(text)  # raises the error for the default currency
+    return text
+
+
+def parse_code(text: str) -> str:
+    """The code of a currency."""
+    if not re.fullmatch(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}", text):
+        raise ValueError(
+            f"{text!r} is not a code: write 2 to {CURRENCY_BYTES_MAX} capital letters and digits, as in JPY"
+        )
+    return text
+
+
+def parse_exponent(text: str) -> int:
+    if not _COUNT.fullmatch(text) or int(text) > EXPONENT_MAX:
+        raise ValueError(f"{text!r} is not a number of decimals from 0 to {EXPONENT_MAX}")
+    return int(text)
+
+
+def parse_day(text: str) -> date:
+    if re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", text):
+        with suppress(ValueError):
+            return date.fromisoformat(text)
+    raise ValueError(f"{text!r} is not a day: write it as 2026-11-30")
+
+
+def parse_label(text: str) -> tuple[str, str]:
+    key, equals, value = text.partition("=")
+    if not key or not equals:
+        raise ValueError(f"{text!r} is not a label: write it as tier=gold")
+    return key, value
+
+
+def to_labels(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+    labels: dict[str, str] = {}
+    for key, value in pairs:
+        if labels.setdefault(key, value) != value:
+            raise ValueError(f"{key!r} is given with two values, and a label has one")
+    return labels
+
+
+def parse_kinds(text: str) -> tuple[LegKind, ...]:
+    """Kinds of rows with commas between, or `all`."""
+    words = [*map(one_of(KINDS), text.split(","))]
+    return tuple(LegKind) if "all" in words else tuple(map(LegKind, words))
+
+
+def to_kinds(given: Iterable[Iterable[LegKind]]) -> tuple[LegKind, ...]:
+    return tuple(dict.fromkeys(chain.from_iterable(given)))
 
 
 def parse_read_mode(text: str) -> ReadMode:

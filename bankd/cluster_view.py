@@ -116,6 +116,14 @@ class ClusterView:
         """The largest imbalance of any node. It must be 0."""
         return max((status.imbalance for status in self.reached), key=abs)
 
+    @property
+    def sum_in_words(self) -> str:
+        """The sum of all balances for people. With currencies it is 0, or else the first sum that is wrong."""
+        sums = [one for status in self.reached for one in status.sums or ()]
+        if wrong := next((one for one in sums if one.imbalance), None):
+            return format_money(wrong.imbalance, wrong.exponent, wrong.currency)
+        return "0" if sums and not self.imbalance else format_money(self.imbalance)
+
 
 def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> ClusterView:
     """`not_asked`: what is said of members that are not among the answers.

@@ -1,7 +1,8 @@
-"""`audit`: check that all balances add up to 0, and that every node has the same state at one index.
+"""`audit`: check that the balances of each currency add up to 0, and that every node has the same state at one index.
 
 The index comes from a linearizable read, so the audit covers every write that was acknowledged before it began.
-The audit fails if a node does not answer, because its state is unknown.
+The audit fails if a node does not answer, because its state is unknown. A balance below 0 is no fault: floors and
+forced transfers allow it.
 
 A node that refuses the caller says nothing about the money. The command then ends with that refusal and no verdict,
 unless the other nodes have shown a fault.
@@ -15,17 +16,22 @@ import attrs
 
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import ask_nodes
-from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.lookups import Lookups
+from bankctl.printing.columns import INT, LABELS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
+from bankd.client import BalanceSum
 from bankd.client.drivers.sync_driver import in_threads
-from bankd.cluster_view import NodeView, why_not_counted, why_unreachable
+from bankd.cluster_view import ClusterView, NodeView, why_not_counted, why_unreachable
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import BankError, Exit, NotAllowed
 from bankd.status import DigestReport
+from bankd.units import format_money
 
 AUDIT: Final = (
     Column("passed", YES_NO),
     Column("cluster", TEXT),
     Column("index", INT),
+    Column("sums", LABELS),  # of a bank with several currencies: minor units by code
 )
 NODES: Final = (
     Column("node", TEXT),
@@ -46,19 +52,35 @@ class Answer:
 
 def audit(context: CommandContext) -> Exit:
     view = ask_nodes(context)
-    index = context.last_index()
+    index, sums = sum_each_currency(context, view)
     answers = in_threads(partial(ask, context, index, context.left_s()), view.nodes)
     right = common_digest(answers)
     rows = [row_of(answer, right) for answer in answers]
-    passed = all(row["result"] == "ok" for row in rows)
-    if not any("digest" in row and row["result"] != "ok" for row in rows):
+    wrong = [one for one in sums if one.balance]
+    passed = all(row["result"] == "ok" for row in rows) and not wrong
+    if not wrong and not any("digest" in row and row["result"] != "ok" for row in rows):
         for answer in answers:
             if isinstance(answer.cause, NotAllowed):
                 raise answer.cause
     context.printer.listing(
-        Listing("nodes", NODES, rows, head=verdict(context, view.latest_status.cluster, index, rows, passed))
+        Listing("nodes", NODES, rows, head=verdict(context, view.latest_status.cluster, index, rows, sums, passed))
     )
+    for one in wrong:
+        context.printer.warn(f"{sum_in_words(one)} at index {index}, and must add up to 0")
     return Exit.OK if passed else Exit.UNHEALTHY
+
+
+def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, Sequence[BalanceSum]]:
+    """Return the index of the audit, and the sums at it. With one currency, the nodes' own sums say as much."""
+    if (view.cluster_version or 0) < TRANSACTIONS_SINCE or len(Lookups(context).currencies()) == 1:
+        return context.last_index(), ()
+    found = context.bank.sum_balances(system=True, timeout_s=context.left_s())
+    return found.index, found.sums
+
+
+def sum_in_words(one: BalanceSum) -> str:
+    total = format_money(one.balance, one.currency.exponent)
+    return f"the {one.accounts} accounts in {one.currency.code or 'the default currency'} add up to {total}"
 
 
 def ask(context: CommandContext, index: int, left_s: float | None, node: NodeView) -> Answer:
@@ -82,17 +104,26 @@ def row_of(answer: Answer, right: bytes | None) -> Row:
     row: dict[str, str | int | None] = {"node": answer.node.name, "address": answer.node.address}
     if answer.report is None:
         return row | {"result": answer.error}
+    own_sums = (
+        answer.node.status and answer.node.status.sums
+    ) or ()  # errors of two currencies can cancel in the total
     if answer.report.digest != right:
         result = "its state differs"
     elif answer.report.imbalance:
         result = "its balances do not add up to 0"
+    elif wrong := [one.currency or "the default currency" for one in own_sums if one.imbalance]:
+        result = f"its balances in {', '.join(wrong)} do not add up to 0"
     else:
         result = "ok"
     return row | {"digest": answer.report.digest.hex(), "imbalance": answer.report.imbalance, "result": result}
 
 
-def verdict(context: CommandContext, cluster: str, index: int, rows: Sequence[Row], passed: bool) -> Record:
+def verdict(
+    context: CommandContext, cluster: str, index: int, rows: Sequence[Row], sums: Sequence[BalanceSum], passed: bool
+) -> Record:
     good = sum(row["result"] == "ok" for row in rows)
     counted = f"{good} of {len(rows)} nodes add up to 0 and agree"
     text = f"audit of {cluster} at index {index}: {counted}: {context.printer.verdict(passed)}"
-    return Record(AUDIT, {"passed": passed, "cluster": cluster, "index": index}, text)
+    by_code = tuple((one.currency.code or "default", str(one.balance)) for one in sums)
+    row: Row = {"passed": passed, "cluster": cluster, "index": index, "sums": by_code or None}
+    return Record(AUDIT, row, "\n".join([text, *map(sum_in_words, sums)]))

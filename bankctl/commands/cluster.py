@@ -14,6 +14,7 @@ from bankd.cluster_view import (
     Check,
     ClusterView,
     NodeView,
+    check_sum,
     checks_of,
     log_time_warning,
     problem_of,
@@ -26,7 +27,6 @@ from bankd.cluster_view import (
 from bankd.errors import BankError, Code, Exit, NotAllowed
 from bankd.status import MeshMember, NodeStatus, SecurityStatus
 from bankd.types import ClusterId
-from bankd.units import format_money
 
 CLUSTER: Final = (
     Column("cluster", TEXT),
@@ -171,7 +171,7 @@ def summary(view: ClusterView) -> Record:
         f"term {latest_status.term}",
         f"commit {latest_status.commit_index}",
         f"voters up {view.voters_up}/{view.voters}",
-        f"imbalance {format_money(view.imbalance) if view.imbalance else 0}",
+        f"imbalance {0 if check_sum(view).good else view.sum_in_words}",
     ]
     return Record(CLUSTER, row, "  ".join(parts))
 

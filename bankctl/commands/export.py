@@ -1,24 +1,39 @@
-"""`export`: the changes of the bank, or of an account, in a file that a later run continues."""
+"""`export`: the changes of the bank, or of an account, in a file that a later run continues.
 
-from collections.abc import Iterator, Sequence
+A file is narrow or wide, and stays so. A narrow one has the columns of earlier programs, and only opened accounts and
+transfers in the default currency. A wide one has everything. A new file begins narrow, and is written again if a change
+does not fit. So a bank that uses nothing new exports what it always did.
+"""
+
+from collections.abc import Generator, Sequence
+from contextlib import closing
 from datetime import datetime, tzinfo
+from functools import cached_property
 from typing import Final
+
+import attrs
 
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
 from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export, without_suffix
+from bankctl.lookups import Lookups
 from bankctl.periods import period
-from bankctl.printing.columns import INT, TEXT, Column, Row
+from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
+from bankctl.rows import transaction_id
 from bankd.client import Change, ChangesPage
-from bankd.errors import Exit
+from bankd.errors import BankError, Exit
 from bankd.os_files import sync_file
-from bankd.types import ReadMode
+from bankd.types import DEFAULT_CURRENCY, LegKind, ReadMode
 
-FIRST_COLUMNS: Final = 15  # every export has at least so many
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
+NEW_FILE: Final = "name another file, or replace it with --force"
+# A narrow file loses nothing with the code of its one currency. Callers are recorded without anyone asking for it, and
+# would cause a warning in every run.
+WORTH_A_WARNING: Final = [column for column in CHANGES if column.key not in ("currency", "exponent", "caller")]
+NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
 
 
 def export(
@@ -31,22 +46,19 @@ def export(
     timezone: tzinfo,
     format: str | None,
     force: bool,
+    wide: bool,
     read: ReadMode,
 ) -> Exit:
     since_ns, until_ns = period(since, until, timezone)
     if file == "-":
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
     source = Source(context, account, read)
-    lines = Lines(CHANGES, form_of(file, format) == "csv")
-    added = 0
+    full = Lines(CHANGES, form_of(file, format) == "csv")
     go_on = f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
-
-    def cut_short() -> Reached:
-        return Reached(f"the export was cut short after {added} changes", go_on)
-
     try:
         with open_for_export(file) as stream:
-            lines = lines if force else lines.as_in(stream, FIRST_COLUMNS)
+            kept = None if force else full.as_in(stream)
+            lines = kept or full
             export_file = ExportFile(stream, lines, replace=force)
             source.check(export_file.first_line, lines)  # the last can be the same for both accounts of a transfer
             position = source.check(export_file.last_line, lines) or source.find(since_ns)
@@ -54,15 +66,20 @@ def export(
                 context.printer.warn(f"--since is ignored: {file} exists, and is continued after its last line")
             if until_ns is not None and export_file.last_line and source.checked_ns >= until_ns:
                 context.printer.warn(f"--until is ignored: {file} has later changes already, and they stay")
-            for changes in source.pages(position, until_ns):
-                context.reached = context.reached or cut_short()
-                export_file.write(source.rows(changes))
-                added += len(changes)
-                context.reached = cut_short()
-                position = changes[-1].position if changes else position
-            sync_file(stream.fileno())
+            if wide and not lines.is_wide:
+                context.printer.warn(f"--wide is ignored: {file} exists, and keeps its columns")
+            run = Run(context, source, export_file, position, until_ns, go_on)
+            try:
+                if not lines.is_wide:
+                    run.continue_narrow(file)
+                elif kept or wide:
+                    run.write_wide()
+                else:
+                    run.write_new(full)
+            finally:
+                sync_file(stream.fileno())
     except NotContinuable as error:
-        raise usage(f"{file} exists, and {error}", "name another file, or replace it with --force") from None
+        raise usage(f"{file} exists, and {error}", NEW_FILE) from None
     except BlockingIOError:
         raise usage(f"another bankctl exports to {file}", "wait for it") from None
     except OSError as error:
@@ -70,9 +87,76 @@ def export(
         if context.reached is None:
             raise usage(message, "name another file") from None
         raise usage(f"{message}; {context.reached.done}", f"make room, and {go_on}") from None
-    row: Row = {"file": file, "added": added, "position": position}
-    context.conclude(Record(DONE, row, f"{file}  {added} changes added   position {position}"))
+    row: Row = {"file": file, "added": run.added, "position": run.position}
+    context.conclude(Record(DONE, row, f"{file}  {run.added} changes added   position {run.position}"))
     return Exit.OK
+
+
+@attrs.define
+class Run:
+    """Writes the changes behind `position`, which then is that of the last line."""
+
+    _context: CommandContext
+    _source: "Source"
+    _file: ExportFile
+    position: str
+    _until_ns: int | None
+    _go_on: str
+    added: int = 0
+
+    def write_new(self, full: Lines) -> None:
+        begin = self.position
+        self._file.begin_again(full.narrow)
+        with closing(self._source.pages(begin, self._until_ns)) as pages:
+            for rows in map(self._source.rows, pages):
+                if has_rare_values(CHANGES, rows):
+                    break
+                self._write(rows)
+            else:
+                return
+        self._file.begin_again(full)
+        self.position, self.added = begin, 0
+        self.write_wide()
+
+    def write_wide(self) -> None:
+        for changes in self._source.pages(self.position, self._until_ns):
+            self._write([{**NO_CODE, **row} for row in self._source.rows(changes)])
+
+    def continue_narrow(self, name: str) -> None:
+        """Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of."""
+        has_warned = False
+        for changes in self._source.pages(self.position, self._until_ns):
+            fitting = [one for one in changes if one.transfer is None or one.transfer.kind is LegKind.TRANSFER]
+            other = next((one for one in fitting if self._source.other_currency(one)), None)
+            if other is not None:
+                fitting = fitting[: start_of_transaction(fitting, fitting.index(other))]
+            self._write(self._source.rows(fitting))
+            if other is not None:
+                code, added = self._source.other_currency(other), f"{self.added} changes were added before it"
+                message = f"{name} has no column for currencies, and the change {other.position} is in {code}; {added}"
+                raise usage(message, NEW_FILE)
+            if not has_warned and has_rare_values(WORTH_A_WARNING, self._source.rows(changes)):
+                has_warned = True
+                lacks = "so it lacks transactions, settings, value dates and labels"
+                self._context.printer.warn(f"{name} keeps its columns, {lacks} (for all of it, {NEW_FILE})")
+
+    def _write(self, rows: Sequence[Row]) -> None:
+        self._context.reached = self._cut_short()
+        self._file.write(rows)
+        self.added += len(rows)
+        self._context.reached = self._cut_short()
+        self.position = str(rows[-1]["position"]) if rows else self.position
+
+    def _cut_short(self) -> Reached:
+        return Reached(f"the export was cut short after {self.added} changes", self._go_on)
+
+
+def start_of_transaction(changes: Sequence[Change], place: int) -> int:
+    """Return the place of the first of these changes that is in one transaction with that at `place`."""
+    row = changes[place].transfer
+    while row and place and (before := changes[place - 1].transfer) and transaction_id(before) == transaction_id(row):
+        place -= 1
+    return place
 
 
 class Source:
@@ -83,9 +167,20 @@ class Source:
         self._context = context
         self._account = account
         self._read = read
+        self._kinds = tuple(LegKind)
+        self._index = 0  # of the latest answer
 
     def rows(self, changes: Sequence[Change]) -> list[Row]:
         return [row_of_change(change, self._account) for change in changes]
+
+    def other_currency(self, change: Change) -> str:
+        """Return the code of the currency of a change, or "" if that is the default currency."""
+        held = change.transfer or change.account
+        return held.currency if held and held.currency and held.currency != self._default_code else ""
+
+    @cached_property
+    def _default_code(self) -> str:
+        return Lookups(self._context, at_least=self._index).currencies()[0].code
 
     def check(self, line: bytes, lines: Lines) -> str:
         """Return the position of a line of the file, or "" if there is none.
@@ -101,8 +196,10 @@ class Source:
             if without_suffix(change.position) == f"{index}_{place}"
         ]
         # Either position may lack the suffix, if an earlier program wrote the line or runs the node.
-        expected = lines.encode([{**row, "position": lines.position_of(line)} for row in self.rows(found)])
-        if expected.replace(b"'", b"") != line.replace(b"'", b""):  # earlier programs marked fewer texts in CSV
+        rows = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
+        # The default currency may have got its code since. Earlier programs marked fewer texts in CSV.
+        expected = [lines.encode([one]).replace(b"'", b"") for row in rows for one in (row, {**row, **NO_CODE})]
+        if line.replace(b"'", b"") not in expected:
             raise NotContinuable(
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
                 "or was exported with another --account"
@@ -122,18 +219,26 @@ class Source:
                 last = middle
         return str(first)
 
-    def pages(self, position: str, until_ns: int | None) -> Iterator[Sequence[Change]]:
-        """Yield the changes behind a position that were made before this time, and before the command began."""
+    def pages(self, position: str, until_ns: int | None) -> Generator[Sequence[Change], None, None]:
+        """Yield the changes behind a position that were made before this time, and before the command began.
+
+        No page ends within a transaction.
+        """
         begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
         count, more = 0, True
+        held: list[Change] = []
         with self._context.printer.progress() as progress:
             while more:
                 page = self._ask(position, PAGE_ROWS)
                 changes = [
                     one for one in page.changes if one.index <= end and (until_ns is None or one.time_ns < until_ns)
                 ]
-                yield changes
                 position, more = page.position, page.more and len(changes) == len(page.changes)
+                held += changes
+                last = held[-1].transfer if held and more else None
+                whole = start_of_transaction(held, len(held) - 1) if last and last.leg < last.legs else len(held)
+                yield held[:whole]
+                del held[:whole]
                 count += len(changes)
                 if changes:
                     progress.reach(changes[-1].index - begin, end - begin, f"{count} changes, log entries")
@@ -147,6 +252,14 @@ class Source:
 
     def _ask(self, after: str, limit: int) -> ChangesPage:
         timeout_s = self._context.at_most_s(HISTORY_S)
-        return self._context.bank.list_changes(
-            self._account, after=after, limit=limit, read=self._read, timeout_s=timeout_s
-        )
+        try:
+            page = self._context.bank.list_changes(
+                self._account, after=after, limit=limit, kinds=self._kinds, read=self._read, timeout_s=timeout_s
+            )
+        except BankError as error:
+            if error.reason != "PROGRAM_TOO_OLD" or not self._kinds:
+                raise
+            self._kinds = ()  # a cluster with such a member has only transfers
+            return self._ask(after, limit)
+        self._index = page.index
+        return page

@@ -1,20 +1,41 @@
-"""`transfer`, `reverse` and `status`: one transfer, sent or asked for."""
+"""`transfer`, `reverse` and `status`: one transfer, sent or asked for.
 
-from collections.abc import Callable
+The last two also take the id of a transaction, and then leave the rest to `transactions`.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date
 from typing import Final
 
 import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.errors import CommandFailed, Failure, failure_of
-from bankctl.outcomes import STATUS, find_missing, optional_columns, outcome, row_of
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, YES_NO, Column, to_the_millisecond
+from bankctl.commands import transactions
+from bankctl.commands.sending import before_sending, begin, refused_before
+from bankctl.currencies import Currencies, read_amount
+from bankctl.errors import CommandFailed, Failure, failure_of, usage
+from bankctl.money import parse_amount
+from bankctl.outcomes import (
+    STATUS,
+    above_floor,
+    action,
+    cause,
+    find_missing,
+    find_settings,
+    money_of,
+    named_values,
+    optional_columns,
+    outcome,
+    row_of,
+)
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankd.client import Transfer
-from bankd.core.columns import values_of
-from bankd.errors import BankError, Code, Exit, TransferRefused
-from bankd.types import ReadMode, TransferStatus
-from bankd.units import format_money
+from bankctl.rows import leg_columns
+from bankd.client import Account, Transaction, Transfer
+from bankd.core.columns import BY_NAME
+from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
+from bankd.errors import BankError, Code, Exit, NotATransfer, TransferRefused
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -31,7 +52,14 @@ COLUMNS: Final = (
     Column("reversed", MONEY),  # how much of it was returned since
     Column("reversals", TEXT),  # by these transfers, with commas between
     *optional_columns(TEXT, later=True),
+    *leg_columns(TEXT),
+    Column("kind", WORD, rare=True),  # "empty" if --up-to found nothing to move
 )
+# What the line of a transfer names after its id.
+NAMED: Final = [
+    *optional_columns(TEXT),
+    *(column for column in leg_columns(TEXT) if column.key in ("leg", "value_date", "labels", "caller")),
+]
 
 
 def transfer(
@@ -39,27 +67,98 @@ def transfer(
     *,
     source: str,
     target: str,
-    amount: int,
+    amount: str,
     tx_id: str | None,
     memo: str,
     reference: str,
+    value_date: date | None,
+    label: Mapping[str, str],
+    currency: str | None,
+    up_to: bool,
+    force: bool,
 ) -> Exit:
+    def find_currency() -> Currency:
+        if is_invalid(source, target, tx_id, memo=memo, reference=reference):
+            return DEFAULT_CURRENCY  # the client will say why, and needs no node for it
+        currencies = Currencies(context)
+        with before_sending("transfer", tx_id):
+            return currencies.named(currency) if currency else currencies.of(source, target)
+
     def send(sent_id: str) -> Transfer:
         return context.bank.try_transfer(
-            source, target, amount, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
+            source,
+            target,
+            minor_units,
+            tx_id=sent_id,
+            timeout_s=context.left_s(),
+            memo=memo,
+            reference=reference,
+            currency=found.code,
+            value_date=value_date,
+            labels=label,
+            up_to=up_to,
+            force=force,
         )
 
+    minor_units, found = typed_amount(context, "transfer", "AMOUNT", amount, find_currency)
     return send_once(context, tx_id, send)
 
 
+def is_invalid(source: str, target: str, tx_id: str | None, **texts: str) -> bool:
+    """Return whether no node would take this transfer, whatever its amount is."""
+    refusals = [
+        *(validate_account_id(account, system_allowed=False) for account in (source, target)),
+        *(validate_value(BY_NAME[name], text) for name, text in texts.items()),
+        None if tx_id is None else validate_tx_id(tx_id),
+    ]
+    return source == target or any(refusals)
+
+
+def typed_amount(
+    context: CommandContext, command: str, name: str, text: str, find: Callable[[], Currency]
+) -> tuple[int, Currency]:
+    """Return an amount to move, and its currency, which `find` asks the ledger for.
+
+    If that fails, an amount that the default currency cannot have is the error: most banks have no other currency.
+    """
+    try:
+        currency = find()
+    except (BankError, CommandFailed) as error:
+        try:
+            read_amount(name, text, parse_amount, DEFAULT_CURRENCY, command=command)
+        except CommandFailed:
+            context.printer.note(f"the amount is read with two decimals, because its currency is not known: {error}")
+            raise
+        raise
+    return read_amount(name, text, parse_amount, currency, command=command), currency
+
+
 def reverse(
-    context: CommandContext, *, original: str, amount: int | None, tx_id: str | None, memo: str, reference: str
+    context: CommandContext, *, original: str, amount: str | None, tx_id: str | None, memo: str, reference: str
 ) -> Exit:
+    bank, minor_units = context.bank, None
+
+    def find_currency() -> Currency:
+        with before_sending("transfer", tx_id):
+            found = find(context, original, LINEARIZABLE)
+            only = None if found else Currencies(context).only()
+        if isinstance(found, Transfer):
+            return Currency(found.currency, found.exponent)
+        if found:
+            raise usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {original}#1")
+        if only is None:
+            raise not_recorded(original, "nothing was sent")
+        return only
+
+    def send_all(sent_id: str) -> Transaction:
+        return bank.reverse_transaction(
+            original, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
+        )
+
     def send(sent_id: str) -> Transfer:
-        bank = context.bank
         try:
             return bank.reverse(
-                original, amount, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
+                original, minor_units, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
             )
         except TransferRefused as error:
             refused = bank.get_transfer_status(sent_id, timeout_s=context.left_s())
@@ -67,14 +166,27 @@ def reverse(
                 raise
             return attrs.evolve(refused, error=error)
 
-    return send_once(context, tx_id, send)
+    if amount is not None:
+        minor_units, _ = typed_amount(context, "reverse", "--amount", amount, find_currency)
+        return send_once(context, tx_id, send)
+    with before_sending("transfer", tx_id):
+        is_transaction = isinstance(find(context, original, LINEARIZABLE), Transaction)
+    return (
+        transactions.send_transaction(context, tx_id, send_all) if is_transaction else send_once(context, tx_id, send)
+    )
+
+
+def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:
+    """Return the transfer that has this id, or else the transaction with the row that has it."""
+    try:
+        return context.bank.get_transfer_status(tx_id, read=read, timeout_s=context.left_s())
+    except NotATransfer:
+        return context.bank.get_transaction(tx_id, read=read, timeout_s=context.left_s())
 
 
 def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], Transfer]) -> Exit:
     """Send one transfer, and print its outcome. `tx_id`: the id that the user gave it."""
-    sent_id = context.bank.make_tx_id() if tx_id is None else tx_id
-    context.printer.detail(f"transfer id {sent_id}")
-    last_index = 0 if tx_id is None else index_before(context, sent_id)
+    sent_id, last_index = begin(context, "transfer", tx_id)
     stopwatch = Stopwatch()
     with context.writing(f"transfer {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
         done = send(sent_id)
@@ -90,59 +202,44 @@ def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], 
     return Exit.OK
 
 
-def index_before(context: CommandContext, tx_id: str) -> int:
-    """Return the last index of the log before the transfer is sent.
-
-    An outcome that is recorded at or before this index moves nothing now. No clock can show this: if an answer is lost,
-    the client asks again, and may find its own payment recorded by another leader.
-
-    Raises CommandFailed if the ledger does not answer. Then nothing was sent.
-    """
-    try:
-        return context.last_index()
-    except BankError as error:
-        failure = failure_of(error)
-        message = f"transfer {tx_id} was not sent: {failure.message}"
-        raise CommandFailed(attrs.evolve(failure, message=message)) from None
-
-
 def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transfer that the ledger refused, now or when it first saw the id."""
-    failure = failure_of(error)
-    missing = find_missing(context, [done]).get(done.tx_id, ())
-    metadata = {**failure.metadata, **({"missing": ",".join(missing)} if missing else {})}
+    missing, accounts = find_missing(context, [done]).get(done.tx_id, ()), find_settings(context, done)
+    failure = failure_of(error, done.exponent)
+    if missing:
+        metadata = {**failure.metadata, "missing": ",".join(missing)}
+        failure = attrs.evolve(failure, message=f"no such account: {', '.join(missing)}", metadata=metadata)
+    elif floor := above_floor(done, accounts) if done.reason is Reason.INSUFFICIENT_FUNDS else "":
+        has, needed = money_of(done, done.available or 0), money_of(done, done.amount)
+        failure = attrs.evolve(failure, message=f"{done.source} has {has}{floor}, {needed} needed")
+    elif done.reason and done.reason > Reason.INVALID_REVERSAL:
+        failure = attrs.evolve(failure, message=cause(done, accounts=accounts))
     if is_repeated:
-        moment = to_the_millisecond(done.time_ns)
-        return CommandFailed(
-            attrs.evolve(
-                failure,
-                message=f"transfer {done.tx_id} was {outcome(done, missing)} on {moment}",
-                hint="nothing was checked or moved now; use a new id to try again",
-                metadata={**metadata, "time": moment, "repeated": "true"},
-            )
-        )
-    message = f"no such account: {', '.join(missing)}" if missing else failure.message
-    return CommandFailed(attrs.evolve(failure, message=message, metadata=metadata))
+        return refused_before(failure, f"transfer {done.tx_id} was {outcome(done, missing, accounts)}", done.time_ns)
+    return CommandFailed(failure)
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
-    found = context.bank.get_transfer_status(tx_id, read=read, timeout_s=context.left_s())
+    found = find(context, tx_id, read)
     if found is None:
-        message = f"transfer {tx_id} is not recorded: as of now it has not happened"
-        hint = "sending it with the same id is safe"
-        raise CommandFailed(
-            Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, hint, False, {"client_tx_id": tx_id})
-        )
+        raise not_recorded(tx_id, "sending it with the same id is safe")
+    if isinstance(found, Transaction):
+        return transactions.show(context, found)
     missing = find_missing(context, [found]).get(found.tx_id, ())
     row = {**row_of(found), "missing": ",".join(missing) or None}
-    text = f"{text_of(found, missing)}   {to_the_millisecond(found.time_ns)}"
+    text = f"{text_of(found, missing, find_settings(context, found))}   {to_the_millisecond(found.time_ns)}"
     context.printer.record(Record(COLUMNS, row, text))
-    return Exit.OK if found.status is TransferStatus.COMMITTED_OK else Exit.REFUSED
+    return Exit.OK if found.ok else Exit.REFUSED
 
 
-def text_of(done: Transfer, missing: tuple[str, ...] = ()) -> str:
-    moved = f"{done.source} -> {done.target}  {format_money(done.amount)}"
-    returned = f"{format_money(done.reversed)} by {', '.join(done.reversals)}" if done.reversed else ""
-    texts = {**values_of(done), "reversed": returned}
-    shown = "".join([f"   {name} {text}" for name, text in texts.items() if text])
-    return f"{moved}   {outcome(done, missing)}   index {done.index}   id {done.tx_id}{shown}"
+def not_recorded(tx_id: str, hint: str) -> CommandFailed:
+    message = f"transfer {tx_id} is not recorded: as of now it has not happened"
+    return CommandFailed(
+        Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, hint, False, {"client_tx_id": tx_id})
+    )
+
+
+def text_of(done: Transfer, missing: tuple[str, ...] = (), accounts: Sequence[Account] = ()) -> str:
+    returned = [f"reversed {money_of(done, done.reversed)} by {', '.join(done.reversals)}"] if done.reversed else []
+    recorded = [action(done), outcome(done, missing, accounts), f"index {done.index}", f"id {done.tx_id}"]
+    return "   ".join([*recorded, *named_values(NAMED, row_of(done)), *returned])

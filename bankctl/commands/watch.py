@@ -1,19 +1,30 @@
 """`watch`: every change of the bank as it comes."""
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import attrs
 
 from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.outcomes import STATUS, optional_columns, outcome, row_of
-from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, to_the_millisecond
+from bankctl.outcomes import STATUS, action, money_of, named_values, optional_columns, outcome, row_of
+from bankctl.printing.columns import (
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    TEXT,
+    TIME,
+    WORD,
+    Column,
+    Row,
+    currency_values,
+    to_the_millisecond,
+)
 from bankctl.printing.output import Format, Listing
+from bankctl.rows import OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
-from bankd.types import OPENING_ACCOUNT, ReadMode
-from bankd.units import format_money
+from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
 
 CHANGES: Final = (
     Column("position", WORD),
@@ -30,29 +41,44 @@ CHANGES: Final = (
     Column("available", MONEY),
     Column("missing", TEXT),  # accounts that did not exist, with commas between
     *optional_columns(EXACT_TEXT, later=True),
+    *leg_columns(EXACT_TEXT),
+    *OTHER_KINDS,
 )
+NAMED: Final = [column for column in CHANGES if column.key in ("leg", "value_date", "labels", "caller")]
 
 
 def watch(
-    context: CommandContext, *, account: str | None, after: str | None, limit: int | None, read: ReadMode
+    context: CommandContext,
+    *,
+    account: str | None,
+    after: str | None,
+    kind: tuple[LegKind, ...],
+    limit: int | None,
+    wide: bool,
+    read: ReadMode,
 ) -> Exit:
-    printer = context.printer
+    one_by_one = {Format.JSON: Format.JSONL, Format.TABLE: Format.TEXT}  # the others need the end of the list
+    printer = attrs.evolve(context.printer, format=one_by_one.get(context.printer.format, context.printer.format))
     seen = after or ""
 
-    def shown() -> Iterator[Row]:
+    def shown(found: Iterator[ChangesPage]) -> Iterator[Row]:
         nonlocal seen
-        for page in pages(context, account, after, read):
+        for page in found:
             for change in page.changes:
-                words = outcome(change.transfer, change.transfer.missing) if change.transfer else None
-                yield {**row_of_change(change, account), "words": words}
+                row = row_of_change(change, account)
+                yield {**row, "line": line_of(change, row)} if printer.format is Format.TEXT else row
                 seen = change.position
             seen = page.position
             printer.flush()
 
-    one_by_one = {Format.JSON: Format.JSONL, Format.TABLE: Format.TEXT}  # the others need the end of the list
-    printer = attrs.evolve(printer, format=one_by_one.get(printer.format, printer.format))
     try:
-        printer.listing(Listing("changes", CHANGES, islice(shown(), limit), line_of))
+        found = pages(context, account, after, kind, read)
+        first = next(found)
+        first_rows = (row_of_change(change, account) for change in first.changes)
+        if printer.format is Format.CSV:
+            wide = wide or bool(kind) or needs_wide(context, CHANGES, first_rows, more=True)
+        rows = islice(shown(chain([first], found)), limit)
+        printer.listing(Listing("changes", CHANGES, rows, lambda row: str(row["line"]), is_wide=wide))
     except KeyboardInterrupt:  # the usual way to end it, so no error
         printer.flush()
         printer.note(f"to continue from here, add --after {seen}" if seen else "nothing was shown")
@@ -60,7 +86,9 @@ def watch(
     return Exit.OK
 
 
-def pages(context: CommandContext, account: str | None, after: str | None, read: ReadMode) -> Iterator[ChangesPage]:
+def pages(
+    context: CommandContext, account: str | None, after: str | None, kinds: tuple[LegKind, ...], read: ReadMode
+) -> Iterator[ChangesPage]:
     """Yield page after page, and say once why none comes. Raises CommandFailed: the time of the command is over."""
     told = ""
 
@@ -73,7 +101,7 @@ def pages(context: CommandContext, account: str | None, after: str | None, read:
     bank, left_s = context.bank, context.left_s()
     timeout_s = min(left_s or HISTORY_S, HISTORY_S)
     for page in bank.watch_pages(
-        account, after=after, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=tell
+        account, after=after, kinds=kinds, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=tell
     ):
         told = ""
         yield page
@@ -83,7 +111,7 @@ def pages(context: CommandContext, account: str | None, after: str | None, read:
 def row_of_change(change: Change, asked: str | None) -> Row:
     """`asked`: the account that was asked for, if only its changes were. Then the row has its balance."""
     if change.transfer is not None:
-        kind = "reversal" if change.transfer.reverses else "transfer"
+        kind = "reversal" if change.transfer.reverses else change.transfer.kind.value
         return {**row_of(change.transfer), "change": kind, "position": change.position}
     account = change.account
     assert account is not None, "a change is one of the two"
@@ -96,16 +124,16 @@ def row_of_change(change: Change, asked: str | None) -> Row:
         "amount": account.initial_balance,
         "balance": None if asked is None else account.initial_balance,
         "index": account.created_index,
+        **currency_values(account.currency, account.exponent),
     }
 
 
-def line_of(row: Row) -> str:
-    """`words` is the outcome with its cause."""
-    amount, at = format_money(int(str(row["amount"]))), to_the_millisecond(int(str(row["time"])))
-    if row["change"] == "account opened":
-        return f"{at}  {row['to']} opened with {amount}  position {row['position']}"
-    balance = "" if row["balance"] is None else f"  balance {format_money(int(str(row['balance'])))}"
-    return (
-        f"{at}  {row['from']} -> {row['to']}  {amount}  {row['words']}{balance}  id {row['tx_id']}  "
-        f"position {row['position']}"
-    )
+def line_of(change: Change, row: Row) -> str:
+    if change.account is not None:
+        parts = [f"{change.account.account} opened with {money_of(change.account, change.account.initial_balance)}"]
+    else:
+        done = change.transfer
+        assert done is not None, "a change is one of the two"
+        balance = [] if done.balance is None else [f"balance {money_of(done, done.balance)}"]
+        parts = [action(done), outcome(done), *balance, f"id {done.tx_id}", *named_values(NAMED, row)]
+    return "  ".join([to_the_millisecond(change.time_ns), *parts, f"position {change.position}"])

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from typing import Any
 
 import attrs
 
@@ -45,6 +46,7 @@ class Flag:
     env: str = ""
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
     needs: "Flag | None" = None  # a switch without which this flag is refused, and its variable is ignored
+    collect: Callable[[list[Any]], object] | None = None  # of a flag that may be repeated: makes one value of all
 
     @property
     def name(self) -> str:

@@ -16,7 +16,7 @@ PAGE_HEAD = """\
 <!-- Made by `make docs` from bankctl/command_table.py; do not edit. -->
 
 `bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this
-page. Amounts have two decimals, such as `12.50`.
+page. Amounts have the decimals of their [currency](transactions.md), by default two, such as `12.50`.
 
 Flags may stand anywhere after `bankctl`, and `--` ends them. A flag wins over its environment variable, the variable
 over the [context](#context-add) in use, and the context over the default. A flag that has no effect causes a warning on

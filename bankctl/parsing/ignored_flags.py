@@ -14,11 +14,12 @@ from bankctl.parsing.parser import Invocation
 def ignored_flags(asked: Invocation) -> Iterator[str]:
     """Yield a sentence for each flag that has no effect."""
     command, options, typed = asked.command, asked.options, asked.typed
+    repeatable = {flag.name for flag in command.flags if flag.collect}
     for name, texts in typed.items():
         word = f"--{name.replace('_', '-')}"
         if word in command.ignores:
             yield f"{word} is ignored: {command.typed} has no use for it"
-        elif len(set(texts)) > 1:
+        elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
     local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
     if "timezone" in typed and not local_times:
@@ -27,5 +28,9 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         yield "--color is ignored: JSON has no colors"
     if "output" in typed and options.output == "table" and command.path == ("watch",):
         yield "--output table is ignored: changes are printed one by one, as text"
+    if "wide" in typed and options.output in ("json", "jsonl", "table") and command.path != ("export",):
+        yield f"--wide is ignored: --output {options.output} shows every value that a row has"
+    elif "wide" in typed and "sum" in typed:
+        yield "--wide is ignored: sums have no further columns"
     if "interval" in typed and asked.values.get("count") == 1:
         yield "--interval is ignored: --count 1 takes a single sample"

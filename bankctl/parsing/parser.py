@@ -13,7 +13,7 @@ argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags a
 `--`, and cyclopts adds 35 ms to the start of each command, which should take 100 ms in all.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -81,8 +81,8 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     refuse_unknown_flags(grammar, found, given)
     environ = without_unused_variables(found, given, environ)
     values = argument_values(grammar, found, arguments)
-    values |= {flag.name: flag_value(found, flag, given, environ) for flag in found.flags}
-    options = {flag.name: flag_value(found, flag, given, environ) for flag in grammar.global_flags}
+    values |= {flag.name: flag_value(found, flag, typed, environ) for flag in found.flags}
+    options = {flag.name: flag_value(found, flag, typed, environ) for flag in grammar.global_flags}
     if options["timeout"] is None:
         longer = [flag.timeout_s for flag in found.flags if flag.name in given and flag.timeout_s is not None]
         options["timeout"] = max(longer, default=found.timeout_s)
@@ -94,6 +94,21 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     consulted = [flag.env for flag in grammar.flags_of(found) if flag.env and flag.name not in given]
     empty = tuple(name for name in consulted if environ.get(name) == "")
     return Invocation(found, Options(**options), values, empty, typed)  # type: ignore[arg-type]  # the table types them
+
+
+def parse_within(grammar: Grammar, argv: Sequence[str]) -> tuple[Command, dict[str, object]]:
+    """Parse words that are the value of a flag, and have a grammar of their own. Raises as `parse` does."""
+    commands = grammar.members(grammar.root)
+    first = argv[0] if argv else ""
+    found = commands.get(first)
+    if not isinstance(found, Command):
+        raise usage(f"{first!r} is not one of {', '.join(commands)}{suggestion(first, commands)}")
+    typed, words = split_flags(grammar, argv)
+    refuse_unknown_flags(grammar, found, typed)
+    if twice := [flag.word for flag in found.flags if not flag.collect and len(set(typed.get(flag.name, ()))) > 1]:
+        raise usage(f"{twice[0]} is given more than once")
+    values = argument_values(grammar, found, words[1:])
+    return found, values | {flag.name: flag_value(found, flag, typed, {}) for flag in found.flags}
 
 
 def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
@@ -186,7 +201,7 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     raise usage(f"unknown command {' '.join((*group.path, word))!r}{meant}", see(group))
 
 
-def refuse_unknown_flags(grammar: Grammar, command: Command, given: Mapping[str, str]) -> None:
+def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str]) -> None:
     own = {flag.name: flag.word for flag in grammar.flags_of(command)}
     for name in given:
         if name not in own:
@@ -231,11 +246,17 @@ def argument_value(command: Command, argument: Argument, text: str | None) -> ob
     return value(command, argument.metavar, argument.parse, text)
 
 
-def flag_value(command: Command, flag: Flag, given: Mapping[str, str], environ: Mapping[str, str]) -> object:
+def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str, str]) -> object:
     if not flag.metavar:
-        return flag.name in given
-    if flag.name in given:
-        return value(command, flag.word, flag.parse, given[flag.name], may_be_empty=flag.default == "")
+        return flag.name in typed
+    if flag.collect:
+        values = [value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]
+        try:
+            return flag.collect(values)
+        except ValueError as error:
+            raise usage(f"{flag.word}: {error}", see(command)) from None
+    if flag.name in typed:
+        return value(command, flag.word, flag.parse, typed[flag.name][-1], may_be_empty=flag.default == "")
     if flag.env and environ.get(flag.env):
         return value(command, flag.env, flag.parse, environ[flag.env])
     return None if flag.default is None else flag.parse(flag.default)

@@ -14,7 +14,7 @@ import attrs
 
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
-from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY
+from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR
 from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
@@ -87,6 +87,16 @@ def pairs(labels: Labels) -> str:
     return ",".join(f"{key}={value}" for key, value in labels)
 
 
+def quoted_pairs(labels: Labels) -> str:
+    """Write labels like the cells of a CSV record, so that a comma within one does not begin another."""
+    texts = [f"{key}={value}" for key, value in labels]
+    return ",".join('"' + text.replace('"', '""') + '"' if "," in text or '"' in text else text for text in texts)
+
+
+def bound(write: Callable[..., str]) -> Callable[..., str]:
+    return lambda value, *row: "none" if value in (NO_FLOOR, NO_CEILING) else write(value, *row)
+
+
 def currency_values(code: str, exponent: int) -> Row:
     """Return the values that give the amounts of a row their currency. A currency without a code needs none."""
     return {"currency": code, "exponent": exponent} if code else {}
@@ -113,12 +123,15 @@ TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)
 EXACT_TEXT: Final = Kind(json=str, cell=str, csv=exactly_for_spreadsheet)
 WORD: Final = Kind(json=str, cell=str)  # a fixed word of ours, which no spreadsheet changes
 INT: Final = Kind(json=str, cell=str, right=True)  # a string in JSON, because many parsers round 64-bit numbers
+SMALL_INT: Final = Kind(json=unchanged, cell=str, right=True)
 MONEY: Final = Kind(json=str, cell=money_in, csv=decimal_in, right=True, takes_row=True)
+BOUND: Final = attrs.evolve(MONEY, json=bound(str), cell=bound(money_in), csv=bound(decimal_in))  # floor or ceiling
 BYTES: Final = Kind(json=str, cell=byte_size, csv=str, right=True)
 TIME: Final = Kind(json=rfc3339, cell=to_the_millisecond, csv=rfc3339)
 MICROS: Final = Kind(json=str, cell=milliseconds, csv=str, right=True)
 MILLIS: Final = Kind(json=str, cell=ago, csv=str, right=True)
 LABELS: Final = Kind(json=dict, cell=pairs)
+USER_LABELS: Final = Kind(json=dict, cell=quoted_pairs, csv=lambda labels: for_spreadsheet(quoted_pairs(labels)))
 NUMBER: Final = Kind(json=unchanged, cell=lambda value: f"{value:.1f}", right=True)
 YES_NO: Final = Kind(
     json=unchanged, cell=lambda value: "yes" if value else "no", csv=lambda value: "true" if value else "false"
@@ -127,7 +140,7 @@ YES_NO: Final = Kind(
 # Tables have the code beside each amount.
 CURRENCY: Final = (
     Column("currency", WORD, in_table=False, rare=True),
-    Column("exponent", Kind(json=unchanged, cell=str), in_table=False, rare=True),
+    Column("exponent", SMALL_INT, in_table=False, rare=True),
 )
 
 

@@ -141,6 +141,11 @@ class Printer:
         return self.columns if self.host.stdout.isatty() else inf
 
     @property
+    def has_fixed_columns(self) -> bool:
+        """Whether a listing without lines of its own gets its columns before its rows are known."""
+        return self.format is Format.CSV or (self.format is Format.TEXT and not self.host.stdout.isatty())
+
+    @property
     def for_programs(self) -> bool:
         return self.format in (Format.JSON, Format.JSONL)
 
@@ -228,11 +233,12 @@ class Printer:
 
     def _text(self, listing: Listing) -> None:
         if listing.head:
-            head = visible_lines(listing.head.text)
-            self._line(head if width(head) <= self._room else "\n".join(filled(head.split(GAP), self._room)))
+            for head in visible_lines(listing.head.text).split("\n"):
+                self._line(head if width(head) <= self._room else "\n".join(filled(head.split(GAP), self._room)))
         if listing.line:
             for row in listing.rows:
-                self._line(visible_lines(listing.line(row)))
+                if line := listing.line(row):
+                    self._line(visible_lines(line))
         elif self.host.stdout.isatty():
             self._table(listing.columns, listing.rows)
         else:

@@ -1,6 +1,7 @@
 """No flag of any command is ignored without a word. A new command or flag fails here until it has its line."""
 
 import re
+import shlex
 import time
 from contextlib import chdir
 from pathlib import Path
@@ -13,7 +14,8 @@ from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
 from bankctl.commands import cluster, members, top
 from bankctl.load_generator import Load
 from bankctl.parsing.parser import parse
-from bankd.core.ledger.commands import SubmitTransfers
+from bankd.client import legs
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, Transaction
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.status import MembershipReport, MeshMember
@@ -38,6 +40,46 @@ TOKYO = "[--timezone Asia/Tokyo]"
 # seen in exactly one of the two runs.
 EFFECTS = {
     "account create eve [--initial 7.00]": "eve  7.00",
+    "account create eve [--currency JPY]": "eve  0 JPY",
+    "account create eve [--floor none]": "floor none",
+    "account create eve [--ceiling 7]": "ceiling 7.00",
+    "account create eve [--state frozen]": "state frozen",
+    "account create eve [--label a=b]": "labels a=b",
+    "account update ann --state open [--floor -7]": "floor -7.00",
+    "account update ann --state open [--ceiling 7]": "ceiling 7.00",
+    "account update ann --floor 0 [--state frozen]": "state frozen",
+    "account update ann --floor 0 [--label a=b]": "labels a=b",
+    "account update ann --floor 0 [--tx-id mine]": "id mine",
+    "account close ann [--sweep-to bob]": "ann -> bob  7.00",
+    "account close ann [--tx-id mine]": "transaction mine",
+    "account list [--prefix b]": "ann\t",
+    "account list [--label a=b]": "ann\t",
+    "account list [--sum]": "9.00   2 accounts",
+    "currency add KWD [--exponent 3]": "exponent 3",
+    "currency add EUR --exponent 2 [--default]": "default",
+    "history [--reference inv-1]": "first",
+    "history [--kind open]": "first",
+    "statement ann --month 2023-11 [--by value-date]": "by value date",
+    "statement ann --month 2023-11 --by value-date [--at-index 3]": "second",
+    "watch --after 2 --limit 1 [--kind currency]": "currency JPY",
+    "transfer ann bob 1 [--value-date 2026-11-30]": "value date 2026-11-30",
+    "transfer ann bob 1 [--label a=b]": "labels a=b",
+    "transfer ann bob 1 [--currency JPY]": "CURRENCY_MISMATCH",
+    "transfer ann bob 99 [--up-to]": "7.00 (up to 99.00)",
+    "transfer ann bob 99 [--force]": "99.00  forced",
+    "submit [--leg 'open eve']": "open eve",
+    "submit --leg 'open eve' [--tx-id mine]": "id mine",
+    "submit --leg 'open eve' [--memo hello]": "memo hello",
+    "submit --leg 'open eve' [--reference hello]": "reference hello",
+    "submit --leg 'open eve' [--value-date 2026-11-30]": "value date 2026-11-30",
+    "submit --leg 'open eve' [--label a=b]": "labels a=b",
+    **{
+        f"{line} -o csv [--wide]": ",currency,"
+        for line in (
+            *("account list", "history", "statement ann --month 2023-11", "watch --after 0 --limit 1"),
+            "export all.csv",
+        )
+    },
     "account import new.txt [--format csv]": "1 opened",
     "account import names.csv [--encoding cp1252]": "Zoë  0.00",
     "account import new.csv [--ignore initial_balance]": "eve  0.00",
@@ -104,7 +146,13 @@ EFFECTS = {
         f"{line} [--read stale]": "Stale"
         for line in (
             *("account show ann", "account list", "balance ann", "history", "statement ann --month 2023-11"),
-            *("watch --after 0 --limit 1", "export all.csv", "status first", "batch pay.csv --dry-run"),
+            *(
+                "watch --after 0 --limit 1",
+                "export all.csv",
+                "status first",
+                "batch pay.csv --dry-run",
+                "currency list",
+            ),
         )
     },
 }
@@ -113,6 +161,7 @@ WARNINGS = {
     "balance ann --at 2024-01-01T00:00Z [--timezone Asia/Tokyo]": "--timezone",
     "history [--status committed] --status invalid-account": "--status",
     "balance ann -q -o json [--color always]": "--color",
+    "history -o json [--wide]": "--wide",
     "watch --after 0 --limit 1 [-o table]": "--output table",
     "cluster top --count 1 [--interval 7s]": "--interval",
     "cluster add-node n1 [--address h9:1]": "--address",
@@ -122,8 +171,11 @@ WARNINGS = {
 }
 # One line for each command that works without further flags.
 PLAIN = [
-    *("account create eve", "account import new.csv", "account show ann", "account list", "balance ann", "history"),
+    *("account create eve", "account update ann --floor 0", "account close ann --sweep-to bob"),
+    *("account import new.csv", "account show ann", "account list", "currency add KWD --exponent 3", "currency list"),
+    *("balance ann", "history"),
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
+    "submit --leg 'open eve'",
     *("reverse first", "status first", "batch pay.csv", "cluster status", "cluster members", "cluster health"),
     *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),
     *("cluster promote n1", "cluster replace-node n1 n4 --yes", "cluster remove-node n1 --yes", "snapshot trigger"),
@@ -165,13 +217,16 @@ def observe(slept, monkeypatch):
             server.bank.open_account("bob", 0)
             for tx_id in ("first", "second"):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
+            if "JPY" in line or line.startswith("watch --after 2"):
+                yen = Transaction("yen", [legs.currency("JPY", exponent=0)])
+                server.bank.apply(SubmitTransactions([yen]))
             for name, content in FILES.items():
                 Path(name).write_bytes(content)
             environ = {"BANKCTL_ENDPOINTS": server.address, "XDG_CONFIG_HOME": folder}
             if line.startswith("context"):
                 bankctl("context", "add", "saved", environ=environ)
             del slept[:], plans[:]
-            ran = bankctl(*line.split(), environ=environ)
+            ran = bankctl(*shlex.split(line), environ=environ)
             files = [file.read_text(errors="replace") for file in Path().glob("*.csv")]
             sent = f"{read_modes(server)} {server.bank.asked} sent {server.batch_rows} slept {slept} {plans}"
             return ran, "\n".join([ran.out, ran.err, *files, sent])
@@ -184,7 +239,7 @@ def with_and_without(line):
 
 
 def path_of(line):
-    return parse(GRAMMAR, line.split(), {}).command.path
+    return parse(GRAMMAR, shlex.split(line), {}).command.path
 
 
 def test_every_command_and_every_flag_has_its_line():
@@ -215,7 +270,7 @@ def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
     """Each value is wrong, so a command that takes notice of it fails. `context add` saves two of them."""
     server.valid_tokens = set()
     wrong = {"--endpoints": server.address, "--cluster": "other", "--timeout": "0.000001ms"}
-    ignored = parse(GRAMMAR, line.split(), {}).command.ignores
+    ignored = parse(GRAMMAR, shlex.split(line), {}).command.ignores
     plain, _ = observe(line)
     for flag in REMOTE:
         value = wrong.get(flag, "missing")

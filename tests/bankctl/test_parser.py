@@ -11,6 +11,8 @@ from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, Stale
 
+PLAIN = {"reference": "", "value_date": None, "label": {}, "currency": None, "up_to": False, "force": False}
+UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "label": {}}
 NOW = {"at": None, "at_index": None, "timezone": UTC}  # the balance at no other time
 
 
@@ -32,15 +34,15 @@ def understood(line, **environ):
         (
             "transfer a b 12.5",
             "transfer",
-            {"source": "a", "target": "b", "amount": 1250, "tx_id": None, "memo": "", "reference": ""},
+            {"source": "a", "target": "b", "amount": "12.5", "tx_id": None, "memo": "", **PLAIN},
         ),
         (
             "transfer a --tx-id t --memo rent b 1",
             "transfer",
-            {"source": "a", "target": "b", "amount": 100, "tx_id": "t", "memo": "rent", "reference": ""},
+            {"source": "a", "target": "b", "amount": "1", "tx_id": "t", "memo": "rent", **PLAIN},
         ),
-        ("account create a", "account create", {"account": "a", "initial": 0}),
-        ("account -q create a --initial 1", "account create", {"account": "a", "initial": 100}),
+        ("account create a", "account create", {"account": "a", "initial": 0, **UNSET}),
+        ("account -q create a --initial 1", "account create", {"account": "a", "initial": 100, **UNSET}),
         ("cluster transfer-leader", "cluster transfer-leader", {"node": None}),
         ("cluster transfer-leader --timeout 9s n2", "cluster transfer-leader", {"node": "n2"}),
         (
@@ -72,7 +74,7 @@ def test_words_become_a_command_with_values(line, command, values):
         ("hepl", "unknown command 'hepl'; did you mean help?"),
         ("create a", "unknown command 'create'; did you mean account create?"),
         ("account crate", "unknown command 'account crate'; did you mean create? (see bankctl account --help)"),
-        ("account", "account needs one of: create, import, list, show"),
+        ("account", "account needs one of: close, create, import, list, show, update"),
         ("-q", "bankctl needs one of: account, audit, balance, "),
         ("balance", "balance needs ACCOUNT (see bankctl balance --help)"),
         ("transfer a", "transfer needs TO AMOUNT"),
@@ -91,7 +93,15 @@ def test_words_become_a_command_with_values(line, command, values):
         ("balance a -o jsn", "--output: 'jsn' is not one of text, table, json, jsonl, csv; did you mean json?"),
         ("balance a --timeout 5", "--timeout: '5' is not a duration"),
         ("balance a --endpoints host:port:x", "--endpoints: "),
-        ("transfer a b 12.345", "AMOUNT: 12.345 is ambiguous"),
+        ("transfer a b 12,345", "AMOUNT: 12,345 is ambiguous"),
+        ("transfer a b 1 --label x", "--label: 'x' is not a label"),
+        ("transfer a b 1 --label x=1 --label x=2", "--label: 'x' is given with two values"),
+        ("transfer a b 1 --value-date 2026-02-30", "is not a day"),
+        ("account create a --currency yen", "'yen' is not a code"),
+        ("account create a --currency ''", "--currency is empty"),
+        ("account update a --floor never", "--floor: 'never' is not an amount"),
+        ("currency add JPY --exponent 10", "from 0 to 9"),
+        ("history --kind open,hold", "'hold' is not one of"),
         ("transfer a b 1e3", "AMOUNT: 1e3 is in scientific notation"),
         ("transfer a b -5", "AMOUNT: -5 is negative"),
         ("transfer a b ''", "AMOUNT is empty: perhaps a shell variable is not set"),

@@ -86,9 +86,10 @@ def test_python_methods_take_the_columns_as_keywords(method):
 @pytest.mark.parametrize("word", ["transfer", "reverse"])
 def test_bankctl_has_a_flag_for_each_column(word):
     [command] = [command for command in COMMANDS if command.path == (word,)]
-    defaults = {flag.name: flag.parse(flag.default) for flag in command.flags if flag.name not in ("tx_id", "amount")}
-    assert defaults == {column.name: column.empty for column in GIVEN}
-    assert defaults.keys() <= inspect.signature(getattr(transfer_commands, word)).parameters.keys()
+    flags = {flag.name for flag in command.flags}
+    # A reversal has the currency of its original.
+    assert flags >= {column.name for column in GIVEN if (word, column.name) != ("reverse", "currency")}
+    assert flags <= inspect.signature(getattr(transfer_commands, word)).parameters.keys()
 
 
 @each_optional

@@ -107,11 +107,11 @@ def test_the_same_id_again_moves_nothing_more_and_says_so(ask):
 
 
 def test_a_transfer_under_a_fresh_id_is_no_repeat_when_its_answer_was_lost(ask, server):
-    server.script(DropAfter())
+    server.script(Answer(), DropAfter())  # first the currency of the account
     assert "nothing moved now" not in ask("transfer acct1 acct2 10.00").out
 
 
-@pytest.mark.parametrize("answered", [0, 1])
+@pytest.mark.parametrize("answered", [1, 2])
 def test_a_transfer_is_no_repeat_when_only_its_own_answer_was_lost(ask, server, answered):
     """The next leader's clock, here a second ahead, must not make an old payment of it, nor an old refusal."""
     server.script(*[Answer()] * answered, DropAfter())
@@ -220,7 +220,7 @@ def test_what_the_ledger_would_never_take_is_a_usage_error_and_never_sent(ask, s
 
 
 def test_an_unknown_outcome_names_the_id_and_the_command_to_ask(ask, server):
-    server.script(Answer(), NeverAnswer(apply=True))  # first the last index of the log
+    server.script(Answer(), Answer(), NeverAnswer(apply=True))  # first the currency and the last index of the log
     ran = ask("transfer acct1 acct2 1.00 --tx-id t1 --timeout 2s")
     assert ran.exit is Exit.OUTCOME_UNKNOWN
     assert ran.err.startswith("error: OUTCOME_UNKNOWN: ")

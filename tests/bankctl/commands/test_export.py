@@ -59,14 +59,15 @@ def test_a_file_that_was_cut_anywhere_is_continued_without_a_gap_or_a_repeat(ask
         assert file.read_bytes() == whole, f"cut after {size} bytes"
 
 
-def test_a_csv_file_keeps_its_columns_when_the_program_has_one_more(ask, file, tmp_path, monkeypatch):
-    ask(f"export {file}")
+@pytest.mark.parametrize("wide", ["", " --wide"])
+def test_a_csv_file_keeps_its_columns_when_the_program_has_one_more(ask, file, tmp_path, monkeypatch, wide):
+    ask(f"export {file}{wide}")
     ask("transfer acct1 acct2 0.01 --tx-id new")
-    ask(f"export {tmp_path}/whole.csv")
-    monkeypatch.setattr(export, "CHANGES", (*export.CHANGES, Column("added", TEXT)))
+    ask(f"export {tmp_path}/whole.csv{wide}")
+    monkeypatch.setattr(export, "CHANGES", (*export.CHANGES, Column("added", TEXT, rare=True)))
     assert ask(f"export {file}").exit is Exit.OK
     assert file.read_bytes() == (tmp_path / "whole.csv").read_bytes()
-    ask(f"export {file} --force")
+    ask(f"export {file} --force --wide")
     assert "added" in rows_of(file)[0]
 
 

@@ -1,0 +1,50 @@
+"""What the commands share that send one transfer or one transaction under an id."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import attrs
+
+from bankctl.command_context import CommandContext
+from bankctl.errors import CommandFailed, Failure, failure_of
+from bankctl.printing.columns import to_the_millisecond
+from bankd.errors import BankError
+
+
+def begin(context: CommandContext, noun: str, tx_id: str | None) -> tuple[str, int]:
+    """Return the id to send, and the last index of the log before it is sent. `tx_id` is the user's id, if any.
+
+    An outcome that is recorded at or before this index moves nothing now. No clock can show this: if an answer is lost,
+    the client asks again, and may find its own payment recorded by another leader.
+
+    Raises CommandFailed if the ledger does not answer. Then nothing was sent.
+    """
+    sent_id = context.bank.make_tx_id() if tx_id is None else tx_id
+    context.printer.detail(f"{noun} id {sent_id}")
+    with before_sending(noun, tx_id):
+        return sent_id, 0 if tx_id is None else context.last_index()
+
+
+@contextmanager
+def before_sending(noun: str, tx_id: str | None) -> Iterator[None]:
+    """Surround a question that a write must ask first. If it fails, the error says that the user's id was not sent."""
+    try:
+        yield
+    except BankError as error:
+        if tx_id is None:
+            raise
+        failure = failure_of(error)
+        raise CommandFailed(attrs.evolve(failure, message=f"{noun} {tx_id} was not sent: {failure.message}")) from None
+
+
+def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:
+    """Return the failure for an id whose refusal was recorded before this command."""
+    moment = to_the_millisecond(time_ns)
+    return CommandFailed(
+        attrs.evolve(
+            failure,
+            message=f"{what} on {moment}{why}",
+            hint="nothing was checked or moved now; use a new id to try again",
+            metadata={**failure.metadata, "time": moment, "repeated": "true"},
+        )
+    )

@@ -1,0 +1,212 @@
+"""`submit`, `account update`, `account close` and `currency add`: one transaction, sent and printed."""
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date
+from typing import Any, Final
+
+import attrs
+
+from bankctl.command_context import CommandContext, Stopwatch
+from bankctl.commands.legs import TypedLeg, make_legs, parse_legs
+from bankctl.commands.sending import begin, refused_before
+from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.outcomes import (
+    STATUS,
+    WORDS,
+    action,
+    cause,
+    find_settings,
+    named_values,
+    optional_columns,
+    outcome,
+    refused_words,
+    row_of,
+)
+from bankctl.printing.columns import (
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    SMALL_INT,
+    TIME,
+    WORD,
+    YES_NO,
+    Column,
+    Row,
+    to_the_millisecond,
+)
+from bankctl.printing.output import Listing, Record
+from bankctl.rows import OTHER_KINDS, leg_columns
+from bankd.client import Transaction, Transfer
+from bankd.errors import Exit, TransferRefused
+from bankd.types import LegKind, Reason
+
+# What a transaction gives to all its legs.
+SHARED: Final = (
+    Column("memo", EXACT_TEXT),
+    Column("reference", EXACT_TEXT),
+    *(column for column in leg_columns(EXACT_TEXT) if column.key in ("value_date", "labels", "caller")),
+)
+REPEATED: Final = Column("repeated", YES_NO, in_table=False)  # the id was recorded before; absent: it was not
+HEAD: Final = (
+    Column("tx_id", EXACT_TEXT),
+    Column("status", STATUS),
+    Column("reason", WORD),
+    Column("leg", SMALL_INT),  # the one that has the cause of a refusal
+    Column("index", INT),
+    Column("time", TIME),
+    REPEATED,
+    *SHARED,
+)
+OF_ONE_LEG: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
+LEGS: Final = (
+    Column("tx_id", EXACT_TEXT, "TX ID"),
+    Column("status", STATUS),
+    Column("from", EXACT_TEXT),
+    Column("to", EXACT_TEXT),
+    Column("amount", MONEY),
+    Column("index", INT, aside=True),
+    Column("time", TIME, aside=True),
+    Column("available", MONEY, aside=True),
+    Column("missing", EXACT_TEXT, in_table=False),
+    REPEATED,
+    *optional_columns(EXACT_TEXT, aside=True),
+    Column("reversed", MONEY, aside=True),
+    *optional_columns(EXACT_TEXT, later=True, aside=True),
+    *leg_columns(EXACT_TEXT),
+    *OTHER_KINDS,
+)
+
+
+def submit(
+    context: CommandContext,
+    *,
+    leg: Sequence[str],
+    tx_id: str | None,
+    memo: str,
+    reference: str,
+    value_date: date | None,
+    label: Mapping[str, str],
+) -> Exit:
+    typed = parse_legs(leg)
+    return send_legs(
+        context, "submit", typed, tx_id, memo=memo, reference=reference, value_date=value_date, labels=label
+    )
+
+
+def update_account(context: CommandContext, *, tx_id: str | None, **values: object) -> Exit:
+    return send_legs(context, "account update", [TypedLeg(LegKind.UPDATE, values)], tx_id)
+
+
+def add_currency(context: CommandContext, **values: object) -> Exit:
+    return send_legs(context, "currency add", [TypedLeg(LegKind.CURRENCY, values)], None)
+
+
+def close_account(context: CommandContext, *, account: str, sweep_to: str | None, tx_id: str | None) -> Exit:
+    if sweep_to == account:
+        raise usage("--sweep-to names the account that is to be closed", "name another one")
+
+    def send(sent_id: str) -> Transaction:
+        return context.bank.close_account(account, sweep_to=sweep_to, tx_id=sent_id, timeout_s=context.left_s())
+
+    return send_transaction(context, tx_id, send)
+
+
+def send_legs(
+    context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None, **shared: Any
+) -> Exit:
+    made = make_legs(context, command, typed)
+
+    def send(sent_id: str) -> Transaction:
+        done = context.bank.try_submit([leg for leg, _ in made], tx_id=sent_id, timeout_s=context.left_s(), **shared)
+        # The answer has only the currencies that the legs name and the bank has, so not that of an update or a check.
+        legs = [
+            leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
+            for leg, (_, currency) in zip(done.legs, made, strict=True)
+        ]
+        return attrs.evolve(done, legs=tuple(legs))
+
+    return send_transaction(context, tx_id, send)
+
+
+def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[[str], Transaction]) -> Exit:
+    """Send one transaction, and print its outcome. `tx_id`: the id that the user gave it."""
+    sent_id, last_index = begin(context, "transaction", tx_id)
+    stopwatch = Stopwatch()
+    with context.writing(f"transaction {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
+        try:
+            done = send(sent_id)
+        except TransferRefused as error:
+            recorded = context.bank.get_transaction(sent_id, timeout_s=context.left_s())
+            if recorded is None:  # it was not even sent
+                raise
+            done = attrs.evolve(recorded, error=error)
+        if done.error is not None and done.reason is None:
+            raise done.error
+    is_repeated = done.index <= last_index
+    if not done.ok:
+        raise refusal(context, done, is_repeated=is_repeated)
+    when = f"made on {to_the_millisecond(done.time_ns)}, nothing changed now" if is_repeated else str(stopwatch)
+    context.conclude(listing_of(context, done, when, is_repeated=is_repeated))
+    return Exit.OK
+
+
+def refusal(context: CommandContext, done: Transaction, *, is_repeated: bool) -> CommandFailed:
+    """Return the failure for a transaction that the ledger refused, now or when it first saw the id."""
+    assert done.error is not None, "only a transaction that took effect has no error"
+    leg = done.legs[max(done.leg, 1) - 1]
+    accounts = find_settings(context, leg)
+    which = f"leg {done.leg} of {len(done.legs)} ({' '.join(action(leg).split())}): " if len(done.legs) > 1 else ""
+    failure = attrs.evolve(
+        failure_of(done.error),
+        exit=Exit.REFUSED,
+        message=f"{which}{cause(leg, accounts=accounts) or 'a balance would not fit in 64 bits'}",
+        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused, so use a new id to try again",
+    )
+    if is_repeated:
+        return refused_before(failure, f"transaction {done.tx_id} was refused", done.time_ns, f": {failure.message}")
+    return CommandFailed(failure)
+
+
+def show(context: CommandContext, found: Transaction) -> Exit:
+    """Print a recorded transaction, and end as it has ended."""
+    context.printer.listing(listing_of(context, found, to_the_millisecond(found.time_ns)))
+    return Exit.OK if found.ok else Exit.REFUSED
+
+
+def listing_of(context: CommandContext, done: Transaction, when: str, *, is_repeated: bool = False) -> Listing:
+    """Return a transaction with its legs. As text it has a line for each, unless it has only one."""
+    head: Row = {
+        "tx_id": done.tx_id,
+        "status": done.status.name,
+        "reason": done.reason.name if done.reason and not done.ok else None,
+        "leg": done.leg or None,
+        "index": done.index,
+        "time": done.time_ns,
+        "repeated": is_repeated or None,
+        "memo": done.memo or None,
+        "reference": done.reference or None,
+        "value_date": done.value_date.isoformat() if done.value_date else None,
+        "labels": tuple(done.labels.items()) or None,
+        "caller": done.caller or None,
+    }
+    if len(done.legs) == 1:
+        what, words, lines = action(done.legs[0]), outcome(done.legs[0]), [""]
+    else:
+        what = f"transaction of {len(done.legs)} legs"
+        words = refused_words(done.reason) if done.reason and not done.ok else WORDS[done.status]
+        lines = [line_of(context, leg, head) for leg in done.legs]
+    text = "   ".join([what, words, f"index {done.index}", f"id {done.tx_id}", *named_values(SHARED, head), when])
+    rows = [
+        {**row_of(leg), "repeated": is_repeated or None, "line": line}
+        for leg, line in zip(done.legs, lines, strict=True)
+    ]
+    return Listing("legs", LEGS, rows, lambda row: str(row["line"]), Record(HEAD, head, text), is_wide=True)
+
+
+def line_of(context: CommandContext, leg: Transfer, head: Row) -> str:
+    """Return the line of a leg, with all that the line of its transaction does not say."""
+    own = {key: value for key, value in row_of(leg).items() if value != head.get(key)}
+    has_cause = leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
+    refused = [outcome(leg, accounts=find_settings(context, leg))] if has_cause else []
+    number = f"{leg.leg:>{len(str(leg.legs)) + 2}}"
+    return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *OF_ONE_LEG), own)])

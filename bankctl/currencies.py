@@ -1,0 +1,110 @@
+"""Find the currency of a typed amount, and read the amount with its decimals.
+
+Accounts keep their currency, and currencies keep their exponent. So any node that knows one of them gives the right
+answer, and needs no quorum for it. Only the answer that something does not exist must be linearizable.
+
+Decimals are never guessed: without a currency, the command fails and sends nothing.
+"""
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Final
+
+from bankctl.command_context import CommandContext
+from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.lookups import ONE_BY_ONE_MAX, Lookups
+from bankd.errors import AccountNotFound, BankError, Code, Exit
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
+
+READS: Final = (Stale(), LINEARIZABLE)
+
+
+class Currencies:
+    """The currencies that one command needs. A question that fails raises BankError, or CommandFailed."""
+
+    def __init__(self, context: CommandContext) -> None:
+        self._context = context
+        self._by_code: dict[str, Currency] = {"": DEFAULT_CURRENCY}
+        self._by_account: dict[str, Currency] = {}
+        self._of_new_accounts: dict[str, str] = {}
+        self._lists: dict[ReadMode, tuple[Currency, ...]] = {}
+
+    def expect_currency(self, currency: Currency) -> None:
+        """Take note of a currency that an earlier leg adds."""
+        self._by_code[currency.code] = currency
+
+    def expect_account(self, account: str, code: str) -> None:
+        """Take note of an account that an earlier leg opens."""
+        self._of_new_accounts[account] = code
+
+    def prepare(self, accounts: Collection[str]) -> None:
+        """Ask for many accounts at once, which is faster than one by one."""
+        if len(accounts) > ONE_BY_ONE_MAX:
+            only = self.only()
+            found = dict.fromkeys(accounts, only) if only else Lookups(self._context).currencies_of(accounts)
+            self._by_account.update(found)
+
+    def named(self, code: str) -> Currency:
+        """Return the currency with this code. "" is the default one."""
+        for read in READS:
+            if code not in self._by_code:
+                self._list(read)
+        if code not in self._by_code:
+            hint = "nothing was sent; see bankctl currency list"
+            raise _not_sent("UNKNOWN_CURRENCY", f"the bank has no currency {code}", hint, currency=code)
+        return self._by_code[code]
+
+    def of(self, *accounts: str) -> Currency:
+        """Return the currency of the first of these accounts that exists, or else the bank's only one."""
+        for account in accounts:
+            if currency := self._of_account(account):
+                return currency
+        if only := self.only():
+            return only
+        hint = "nothing was sent, because the decimals of the amount depend on the account"
+        raise _not_sent("INVALID_ACCOUNT", f"no such account: {', '.join(accounts)}", hint, missing=",".join(accounts))
+
+    def only(self) -> Currency | None:
+        """Return the default currency if the bank has no other."""
+        default, *others = self._list(LINEARIZABLE)
+        return None if others else default
+
+    def have_codes(self) -> bool:
+        """Return whether any currency of the bank has a code, as far as one node knows."""
+        return any(currency.code for currency in self._list(Stale()))
+
+    def _of_account(self, account: str) -> Currency | None:
+        if account in self._of_new_accounts:
+            return self.named(self._of_new_accounts[account])
+        for read in READS:
+            if account not in self._by_account:
+                with suppress(AccountNotFound):
+                    found = self._context.bank.get_balance(account, read=read, timeout_s=self._context.left_s())
+                    self._by_account[account] = Currency(found.currency, found.exponent)
+        return self._by_account.get(account)
+
+    def _list(self, read: ReadMode) -> tuple[Currency, ...]:
+        if read not in self._lists:
+            try:
+                found = self._context.bank.list_currencies(read=read, timeout_s=self._context.left_s())
+            except BankError as error:
+                if error.reason != "PROGRAM_TOO_OLD":
+                    raise
+                found = (DEFAULT_CURRENCY,)  # no cluster with such a member has currencies
+            self._lists[read] = found
+            self._by_code = {currency.code: currency for currency in found} | self._by_code
+        return self._lists[read]
+
+
+def read_amount(name: str, text: str, parse: Callable[[str, int], int], currency: Currency, *, command: str) -> int:
+    """Return the minor units of what was typed for the argument or flag `name`. Raises CommandFailed (usage)."""
+    try:
+        return parse(text, currency.exponent)
+    except ValueError as error:
+        where = f" in {currency.code}" if currency.code else ""
+        raise usage(f"{name}{where}: {error}", f"see bankctl {command} --help") from None
+
+
+def _not_sent(reason: str, message: str, hint: str, **metadata: str) -> CommandFailed:
+    """Return the failure for what the ledger would refuse."""
+    return CommandFailed(Failure(Exit.REFUSED, Code.FAILED_PRECONDITION, reason, message, hint, metadata=metadata))

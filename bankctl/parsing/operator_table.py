@@ -1,0 +1,168 @@
+"""The part of the table of commands that is about the cluster, its backups and audits, and saved contexts."""
+
+from typing import Final
+
+from bankctl.parsing.command_types import Argument, Command, Flag
+from bankctl.values import parse_context, parse_count, parse_duration
+
+# What a command ignores that asks no node.
+REMOTE: Final = ("--context", "--endpoints", "--cluster", "--ca", "--certificate", "--key", "--token-file", "--timeout")
+
+SAVE_ABOUT: Final = """\
+Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and sound. It holds all writes that
+were acknowledged before the command. If no quorum answers, this cannot be known: then --stale saves the state of the most
+up-to-date node that answers, and the latest writes may be missing.
+
+Old transfers never change. So with --to-dir each backup adds a small file to DIR, and the history files that are not there yet. Delete old backups
+(.state) as you like, but no .rows file that a backup still needs.
+
+If the connection is lost, the download continues over a new one. If the node does not come back, the command starts again with another node."""
+STALE: Final = Flag("--stale", "ask one node, and no quorum: the latest acknowledged writes may be missing")
+
+CONTEXT: Final = Argument("name", "NAME", "the context", parse_context)
+CONTEXT_ABOUT: Final = """\
+Saves the flags --endpoints, --cluster, --ca, --certificate, --key and --token-file, or the values of their variables. After `bankctl context use
+NAME` every command takes from it what neither a flag nor a variable gives. Certificates and keys stay where they are; the token is copied into the
+file of the contexts, bankctl/contexts.json in $XDG_CONFIG_HOME or ~/.config, which only you can read."""
+
+NEW_NODE: Final = Argument("node", "NODE", "its node.id")
+ADDRESS: Final = Flag(
+    "--address", "address where the other nodes reach it (default: the one that it announces)", "HOST:PORT", default=""
+)
+DRY_RUN: Final = Flag("--dry-run", "show the resulting members, or why the change is refused, and change nothing")
+YES: Final = Flag("--yes", "do not ask for confirmation")
+TOP_ABOUT: Final = """\
+On a terminal it draws the newest sample in place. Elsewhere it prints each sample: as plain lines, with -o json as one object in a line, and with
+-o csv as one record for each node. `commit` is the median time from when the leader gets a write until a majority has stored it, `read` the time of one
+linearizable read, as this machine sees it. Changes are listed from the start of the command on. Ctrl-C ends it with exit code 130, q with 0."""
+UPGRADE_ABOUT: Final = """\
+Run it once when all nodes run the new program. It raises the cluster version, and is refused if a member does not answer or cannot read the new
+version. Before, each node can go back to its old program. Afterwards none can."""
+ADD_ABOUT: Final = """\
+Start the node with cluster.join first. It receives all data, and votes once it has caught up. If the command is interrupted, run it again: it
+continues."""
+REPLACE_ABOUT: Final = """\
+The new node first receives all data. Then it votes in place of the old one, in one step.
+
+Without NEW, the same node joins again with an empty disk, because it lost its own. It may be running already, or be started while the command
+waits for it."""
+
+OPERATOR_COMMANDS: Final = (
+    Command(
+        ("cluster", "status"), "show the leader and the state of every node", "bankctl.commands.cluster:status",
+        ("cluster status", "cluster status -o json"),
+    ),
+    Command(
+        ("cluster", "members"), "list all nodes, also dead ones and those that wait to be added", "bankctl.commands.cluster:members",
+        ("cluster members", "cluster members -o csv"),
+    ),
+    Command(
+        ("cluster", "health"), "check that all nodes answer and agree", "bankctl.commands.cluster:health",
+        ("cluster health", "cluster health --wait --timeout 5m"), (),
+        (Flag("--wait", "repeat until all checks pass, for at most 60 s or --timeout", timeout_s=60.0),),
+        about="Asks every node, and makes one linearizable read, which needs a quorum. The exit code is 8 if a check fails.",
+    ),
+    Command(
+        ("cluster", "top"), "watch the cluster: nodes, throughput, latency, elections", "bankctl.commands.top:top",
+        ("cluster top", "cluster top --interval 10s -o json"), (),
+        (
+            Flag("--interval", "time between two samples", "TIME", parse_duration, "1s"),
+            Flag("--count", "end after this many samples (default: at q or Ctrl-C)", "COUNT", parse_count),
+        ),
+        about=TOP_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("cluster", "transfer-leader"), "hand leadership to another node", "bankctl.commands.cluster:transfer_leader",
+        ("cluster transfer-leader", "cluster transfer-leader n2"),
+        (Argument("node", "NODE", "the new leader (default: the most up-to-date voter)", required=False, may_be_empty=True),),
+    ),
+    Command(
+        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.cluster:upgrade",
+        ("cluster upgrade", "cluster upgrade -o json"), about=UPGRADE_ABOUT,
+    ),
+    Command(
+        ("cluster", "add-node"), "add a running node to the cluster", "bankctl.commands.members:add_node",
+        ("cluster add-node n4", "cluster add-node n4 --address 10.0.0.4:7401 --learner"), (NEW_NODE,),
+        (ADDRESS, Flag("--learner", "it receives all data, and does not vote"), DRY_RUN),
+        about=ADD_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("cluster", "promote"), "let a learner vote", "bankctl.commands.members:promote",
+        ("cluster promote n4", "cluster promote n4 -o json"), (Argument("node", "NODE", "the learner"),),
+        about="Waits until the node has caught up.", timeout_s=None,
+    ),
+    Command(
+        ("cluster", "replace-node"), "replace a node by a new one, or by itself with an empty disk", "bankctl.commands.members:replace_node",
+        ("cluster replace-node n3 n4", "cluster replace-node n3 --yes"),
+        (
+            Argument("old", "OLD", "the node to replace"),
+            Argument("new", "NEW", "its replacement (default: the same node, with an empty disk)", required=False),
+        ),
+        (ADDRESS, DRY_RUN, YES), about=REPLACE_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("cluster", "remove-node"), "remove a node from the cluster", "bankctl.commands.members:remove_node",
+        ("cluster remove-node n3", "cluster remove-node n3 --dry-run"), (Argument("node", "NODE", "the node to remove"),),
+        (DRY_RUN, YES), about="The removed node ends by itself. The removal is refused if the other nodes would have no quorum.", timeout_s=None,
+    ),
+    Command(
+        ("snapshot", "trigger"), "make a node take a snapshot", "bankctl.commands.snapshot:trigger",
+        ("snapshot trigger", "snapshot trigger n2 -o json"),
+        (Argument("node", "NODE", "which node (default: the leader)", required=False),), (STALE,),
+        about="Waits until the snapshot is durable on the node, which may then delete the log before it.", timeout_s=300.0,
+    ),
+    Command(
+        ("snapshot", "save"), "save a backup of the whole bank to a file", "bankctl.commands.snapshot:save",
+        ("snapshot save bank.snap", "snapshot save --to-dir backups"),
+        (Argument("file", "FILE", "the file to write, with everything", required=False, takes_file=True),),
+        (
+            Flag("--to-dir", "write to this folder instead, and only what it lacks", "DIR"),
+            Flag("--node", "node to take it from (default: the leader, if there is one)", "NODE"),
+            Flag("--force", "replace FILE, or what DIR has of another cluster under the same name"),
+            STALE,
+        ),
+        about=SAVE_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("snapshot", "show"), "check a backup and show what it holds", "bankctl.commands.snapshot:show",
+        ("snapshot show bank.snap", "snapshot show bank.snap -o json"),
+        (Argument("file", "FILE", "a backup, or a node's own .snap file", takes_file=True),),
+        about="Reads and replays the whole file, as a node would. Needs no cluster. The exit code is 8 if the file is damaged.", timeout_s=None,
+        ignores=REMOTE,
+    ),
+    Command(
+        ("audit",), "check that each currency adds up to 0 and all nodes have the same state", "bankctl.commands.audit:audit",
+        ("audit", "audit -o json"),
+        about="Compares all nodes at one log index. The exit code is 8 if the sum of a currency is not 0, if two nodes differ, or if a node does not answer.", timeout_s=30.0,
+    ),
+    Command(
+        ("bench", "run"), "measure transfers against a running cluster", "bankctl.commands.bench:run",
+        ("bench run --duration 10s --verify", "bench run --concurrency 8 --batch 1000"), (),
+        (
+            Flag("--concurrency", "callers at the same time", "COUNT", parse_count, "64"),
+            Flag("--batch", "transfers in each call", "COUNT", parse_count, "1"),
+            Flag("--duration", "how long to send transfers", "TIME", parse_duration, "30s"),
+            Flag("--accounts", "accounts to open and use", "COUNT", parse_count, "1000"),
+            Flag("--verify", "check balances and outcomes afterwards"),
+        ),
+        about="Opens new accounts, which stay in the ledger.", timeout_s=None,
+    ),
+    Command(
+        ("context", "add"), "save a cluster's addresses, its CA, and your token or certificate", "bankctl.commands.contexts:add",
+        ("context add bank --endpoints 10.0.0.1:7401 --ca ca.pem --token-file -", "context add local"),
+        (CONTEXT,), (Flag("--replace", "replace the context if it exists"),), about=CONTEXT_ABOUT, ignores=("--context", "--timeout"),
+    ),
+    Command(
+        ("context", "use"), "use a saved context from now on", "bankctl.commands.contexts:use",
+        ("context use bank", "context use default"), (CONTEXT,),
+        about="The context `default` is always there, and saves nothing: flags and variables alone count.", ignores=REMOTE,
+    ),
+    Command(
+        ("context", "list"), "list the saved contexts", "bankctl.commands.contexts:list_all",
+        ("context list", "context list -o json"), ignores=REMOTE,
+    ),
+    Command(
+        ("context", "remove"), "remove a saved context", "bankctl.commands.contexts:remove",
+        ("context remove bank", "context remove bank -q"), (CONTEXT,), ignores=REMOTE,
+    ),
+)  # fmt: skip

@@ -1,0 +1,113 @@
+"""The columns that transactions add to a row of the history, and the values of a row for them.
+
+All of them are rare: a bank that uses none of this prints what it always did.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+from typing import Final
+
+import attrs
+
+from bankctl.command_context import CommandContext
+from bankctl.currencies import Currencies
+from bankctl.printing.columns import (
+    BOUND,
+    EXACT_TEXT,
+    MONEY,
+    SMALL_INT,
+    USER_LABELS,
+    WORD,
+    YES_NO,
+    Column,
+    Kind,
+    Row,
+    Value,
+    has_rare_values,
+)
+from bankd.client import Transfer
+from bankd.types import LegKind, Reason
+
+LEG: Final = Kind(
+    json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
+)
+# Those of the other kinds of legs, as they were sent.
+SETTINGS: Final = (
+    Column("floor", BOUND, aside=True, rare=True),
+    Column("ceiling", BOUND, aside=True, rare=True),
+    Column("state", WORD, aside=True, rare=True),
+    Column("account_labels", USER_LABELS, aside=True, rare=True),
+    Column("exist_ok", YES_NO, aside=True, rare=True),
+    Column("balance_min", MONEY, aside=True, rare=True),
+    Column("balance_max", MONEY, aside=True, rare=True),
+    Column("available_min", MONEY, aside=True, rare=True),
+    Column("available_max", MONEY, aside=True, rare=True),
+    Column("is_default", YES_NO, aside=True, rare=True),
+)
+OTHER_KINDS: Final = (Column("kind", WORD, rare=True), Column("account", EXACT_TEXT, rare=True), *SETTINGS)
+
+_UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "up_to", "force")
+
+
+def leg_columns(text: Kind) -> list[Column]:
+    """Return the columns that any transfer may have. `text` is the kind of those that hold an id or a name."""
+    columns = [
+        Column("reason", WORD, in_table=False),  # of a refusal, if it says more than the status
+        Column("transaction", text, in_table=False),  # its id, if it has several legs
+        Column("leg", LEG),
+        Column("legs", SMALL_INT, in_table=False),
+        Column("value_date", WORD),
+        Column("labels", USER_LABELS),
+        Column("caller", text),
+        Column("asked", MONEY),  # with up_to, the most that it was to move
+        Column("up_to", YES_NO, in_table=False),
+        Column("sweep", YES_NO),
+        Column("force", YES_NO),
+    ]
+    return [attrs.evolve(column, aside=True, rare=True) for column in columns]
+
+
+def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: Iterable[Row], *, more: bool) -> bool:
+    """Return whether a listing should have its rare columns. If `more` rows follow, one may have a currency."""
+    if not context.printer.has_fixed_columns:
+        return False
+    return has_rare_values(columns, first_rows) or (more and Currencies(context).have_codes())
+
+
+def transaction_id(row: Transfer) -> str:
+    """Return the id of the transaction that this row belongs to (K23)."""
+    return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
+
+
+def leg_values(row: Transfer) -> Row:
+    """Return the values for these columns. A row that is no transfer has no amount, so that no program pays it."""
+    is_transfer = row.kind is LegKind.TRANSFER
+    has_reason = row.reason is not None and row.reason > Reason.INVALID_REVERSAL
+    if is_transfer and not has_reason and not any(_UNUSUAL(row)):
+        return {}
+    values: dict[str, Value] = {
+        "reason": row.reason.name if row.reason and has_reason else None,
+        "transaction": transaction_id(row) if row.legs else None,
+        "leg": row.leg or None,
+        "legs": row.legs or None,
+        "value_date": row.value_date.isoformat() if row.value_date else None,
+        "labels": tuple(row.labels.items()) or None,
+        "caller": row.caller or None,
+        "asked": row.asked if row.up_to else None,
+        "up_to": row.up_to or None,
+        "sweep": row.sweep or None,
+        "force": row.force or None,
+    }
+    if not is_transfer:
+        values |= {"kind": row.kind.value, "amount": None}
+        if not row.target:
+            values |= {"account": row.source or None, "from": None, "to": None}
+        values.update(_settings(row))
+    return values
+
+
+def _settings(row: Transfer) -> Iterator[tuple[str, Value]]:
+    for column in SETTINGS:
+        value = row.settings.get(column.key)
+        if value is not None and value is not False:
+            yield column.key, tuple(value.items()) if column.kind is USER_LABELS else value
