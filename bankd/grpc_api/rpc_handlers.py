@@ -20,7 +20,7 @@ from bankd.auth.limits import Places
 from bankd.auth.roles import UNAUTHENTICATED
 from bankd.errors import Code, Refusal
 from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
-from bankd.grpc_api.errors import to_grpc
+from bankd.grpc_api.errors import of_transactions, to_grpc
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.http.histogram import Histogram
@@ -152,7 +152,7 @@ class RpcHandlers:
         self.durations.add(duration_s)
         if isinstance(answer, Refusal):
             self.answered[method, answer.reason] += 1
-            call.fail(to_grpc(answer))
+            call.fail(to_grpc(of_transactions(answer) if method is Method.SUBMIT_TRANSACTIONS else answer))
         else:
             self.answered[method, "ok"] += 1
             call.answer(answer)

@@ -7,6 +7,7 @@ import pytest
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.grpc_api import rpc_handlers
+from bankd.grpc_api.errors import TRANSACTION_UNKNOWN_MESSAGE
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.wire.methods import Method
 from tests.client.fake_server import DropAfter, Hold, NeverAnswer
@@ -63,7 +64,7 @@ def test_transactions_without_an_answer_are_no_repeat_or_else_unknown(node, chan
     monkeypatch.setattr(rpc_handlers, "TIMEOUT_S_DEFAULT", 0.5)  # the gateway is connected, so it sends at once
     node.script(NeverAnswer(apply=True))
     refusal = refused(lambda: call(submit("u", move(), move()) + more))
-    assert (refusal.reason, refusal.metadata) == ("OUTCOME_UNKNOWN", {"client_tx_id": "u"})
+    assert (refusal.message, refusal.metadata) == (TRANSACTION_UNKNOWN_MESSAGE, {"client_tx_id": "u"})
 
 
 def test_older_node_gets_no_call_of_which_it_would_ignore_a_part(node, channel):
