@@ -16,7 +16,6 @@ import attrs
 
 from bankd.commandline.terminal import Progress
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
@@ -56,8 +55,6 @@ class Replay:
     version: int = CLUSTER_VERSION_FIRST  # the cluster version, which never decreases
     commands_bytes: int = 0  # in all entries so far
     _begun_at: LogIndex = LogIndex(0)
-    _loaded_rows: int = 0  # in the history of the snapshot that was loaded last
-    _loaded_other_rows: int = 0  # those of them that are not transfers; not known if it lacks a history file
     _lacks_history: bool = False  # a history file of the ledger is known to be damaged
 
     def load_snapshot(self, snapshot: SnapshotCheck) -> None:
@@ -68,8 +65,7 @@ class Replay:
             self._damage_in(snapshot, damage)
             return
         assert snapshot.header is not None
-        self._lacks_history, self._loaded_rows = snapshot.lacks_history, self.ledger.transfer_count
-        self._loaded_other_rows = 0 if snapshot.content is None else snapshot.content.other_rows.total()
+        self._lacks_history = snapshot.lacks_history
         self._begun_at, self.configuration = snapshot.index, snapshot.header.configuration
         self.version = max(self.version, decode_configuration(snapshot.header.configuration)[0].version)
         self.commands_bytes = snapshot.header.commands_bytes
@@ -102,11 +98,8 @@ class Replay:
 
     def summary(self) -> LedgerSummary:
         """Sum up the ledger. Wrong balances are damage, too (M1, M2)."""
-        ledger, state = self.ledger, self.ledger.freeze()
-        totals, other_rows = add_up_accounts(state), self._loaded_other_rows
-        for begin in range(self._loaded_rows, ledger.transfer_count, ROWS_MAX):
-            rows = state.transfer_rows(begin, min(begin + ROWS_MAX, ledger.transfer_count))
-            other_rows += len(rows.optional.get("kind", ()))
+        ledger = self.ledger
+        totals, other_rows = add_up_accounts(ledger.freeze()), ledger.other_row_count
         if self.version < TRANSACTIONS_SINCE and (totals.imbalance or totals.negative_accounts):
             self._wrong_balances(f"0, none below 0, not to {totals.sums}, {totals.negative_accounts} below 0")
         elif totals.imbalance:  # a floor or a forced transfer may take an account below 0

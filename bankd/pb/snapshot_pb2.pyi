@@ -33,7 +33,7 @@ class Block(_message.Message):
     def __init__(self, head: _Optional[_Union[Head, _Mapping]] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ..., requests: _Optional[_Union[Requests, _Mapping]] = ..., entries: _Optional[_Union[Entries, _Mapping]] = ..., transfers: _Optional[_Union[Transfers, _Mapping]] = ...) -> None: ...
 
 class Head(_message.Message):
-    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers", "currencies")
+    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers", "currencies", "other_rows")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     LAST_TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +44,7 @@ class Head(_message.Message):
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     TRANSFERS_FIELD_NUMBER: _ClassVar[int]
     CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    OTHER_ROWS_FIELD_NUMBER: _ClassVar[int]
     version: int
     applied_index: int
     last_time_ns: int
@@ -54,7 +55,8 @@ class Head(_message.Message):
     entries: int
     transfers: int
     currencies: _containers.RepeatedCompositeFieldContainer[Currency]
-    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
+    other_rows: int
+    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ..., other_rows: _Optional[int] = ...) -> None: ...
 
 class Currency(_message.Message):
     __slots__ = ("code", "exponent", "is_default")

@@ -47,7 +47,7 @@ class RowCheck:
     """
 
     def __init__(self, state: FrozenState) -> None:
-        self.other_rows = Counter[str]()
+        self.other_rows, self._other_rows_in_head = Counter[str](), state.head.other_rows
         self._balances, self._final_balances, self._currencies = array("q", [0]), array("q", [0]), array("H", [0])
         for rows, settings in account_blocks(state):
             self._balances.extend(rows.initial_balances)
@@ -80,6 +80,8 @@ class RowCheck:
         if self._unfinished:
             raise StateInvalid(self._unfinished.fault("is missing"))
         require(self._balances == self._final_balances, _BALANCES)
+        expected, found = self._other_rows_in_head, self.other_rows.total()
+        require(found == expected, f"{expected} rows that are not transfers, not {found}")
 
     def _add_leg(self, transaction: _Transaction, tx_id: str, index: int, status: int, leg: int | None) -> None:
         if (tx_id, leg) != (f"{transaction.tx_id}#{transaction.leg}", transaction.leg):

@@ -7,6 +7,7 @@ from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
 from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
+from bankd.client import legs
 from bankd.demo.local_cluster import LocalCluster
 from tests.gateway.harness.secured import tls_section
 from tests.processes.harness.clusters import SETTINGS
@@ -79,6 +80,11 @@ def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
         page.wait("#verdict", "healthy")
         page.wait("#figures", "accounts 1", "sum of all balances 0.00")
         page.wait("#nodes", f"{leader} {cluster.addresses[leader]} leader", f"from {leader}")
+        assert not page.browser.find_element(By.ID, "currencies").is_displayed()
+        with cluster.client(timeout_s=GIVE_UP_S) as client:
+            client.submit([legs.currency("KWD", exponent=3), legs.open("dinar", currency="KWD")])
+        page.wait("#currencies", "default 2 0.00 KWD 1 0.000")
+        page.wait("#figures", "transfers 0", "sum of each currency 0")
 
         cluster.nodes[leader].kill()
         page.wait("#verdict", "not healthy")

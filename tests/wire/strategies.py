@@ -36,7 +36,7 @@ from bankd.core.raft.messages import (
 from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
 from bankd.errors import Code, Refusal
-from bankd.status import DigestReport, LeadershipMoved, MemberStatus, NodeStatus, Shortage, SnapshotTaken
+from bankd.status import CurrencySum, DigestReport, LeadershipMoved, MemberStatus, NodeStatus, Shortage, SnapshotTaken
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -196,6 +196,7 @@ node_statuses = st.builds(
     applied_index=u64,
     digest=st.binary(max_size=16),
     imbalance=money,
+    sums=st.none() | st.tuples(st.builds(CurrencySum, text, st.integers(0, 9), st.integers(-(2**80), 2**80), u64)),
     accounts=u64,
     transfers=u64,
     version=text,

@@ -67,6 +67,7 @@ def verify_head(head: StateHead) -> None:
     require(BALANCE_MIN <= head.opening_balance <= 0, f"@opening holds {head.opening_balance}")
     require(min(head.accounts, head.requests, head.entries, head.transfers) >= 0, "a negative count of rows")
     require(bool(head.entries) == bool(head.transfers), f"{head.entries} entries for {head.transfers} transfers")
+    require(0 <= head.other_rows <= head.transfers, f"{head.other_rows} of {head.transfers} rows are no transfers")
     _verify_currencies(head.currencies)
 
 

@@ -87,7 +87,7 @@ from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import StateHead
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import AccountId, LogIndex, TimeNs, TxId
+from bankd.types import AccountId, Currency, LogIndex, TimeNs, TxId
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches
 
@@ -141,6 +141,16 @@ class Ledger:
     def transfer_count(self) -> int:
         """The number of rows in the history, whatever their kind and their outcome."""
         return len(self._transfers)
+
+    @property
+    def other_row_count(self) -> int:
+        """How many of those rows are not transfers."""
+        return self._transfers.other_rows
+
+    @property
+    def currencies(self) -> tuple[Currency, ...]:
+        """All currencies, the default one first."""
+        return self._accounts.currencies.by_number
 
     @property
     def request_count(self) -> int:
@@ -294,7 +304,7 @@ class Ledger:
             case GetTransaction(tx_id):
                 return self._read_transaction(tx_id)
             case ListCurrencies():
-                return CurrenciesFound(self._accounts.currencies.by_number)
+                return CurrenciesFound(self.currencies)
             case SumBalances():
                 return self._sums.take(query, self.applied_index)
             case DryRun():
@@ -368,7 +378,8 @@ class Ledger:
             requests=self.request_count,
             entries=self._transfers.runs.count(self._transfers.first_row, self.transfer_count),
             transfers=self.transfer_count,
-            currencies=self._accounts.currencies.by_number,
+            currencies=self.currencies,
+            other_rows=self.other_row_count,
         )
         balances, settings = self._accounts.balances.copy(), self._accounts.settings.copy()
         return FrozenState(head, balances, settings, self._accounts, self._openings, self._transfers)

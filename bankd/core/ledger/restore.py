@@ -147,6 +147,7 @@ class LedgerBuilder:
         }
         self._accounts.balances[OPENING_NUMBER] = self._sums[DEFAULT_NUMBER] = head.opening_balance
         self._accounts.currencies.replace(head.currencies)
+        self._transfers.other_rows = head.other_rows
 
     def _add_accounts(self, rows: AccountRows, head: StateHead) -> None:
         verify_accounts(rows, head, self._last_opened)

@@ -41,7 +41,7 @@ def node_status(node: Node) -> NodeStatus:
         digest=ledger.digest,
         imbalance=node.counters.imbalance.of(ledger),
         accounts=ledger.account_count,
-        transfers=ledger.transfer_count,
+        transfers=ledger.transfer_count - ledger.other_row_count,
         version=__version__,
         uptime_ms=node.counters.uptime_ms(),
         fsync_p99_us=node.loop.disk.fsync_p99_us(),

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import CurrenciesFound, ListCurrencies, SumBalances
+from bankd.core.ledger.queries import SumBalances
 from bankd.node.driver.node import Node
 from bankd.status import CurrencySum
 from bankd.types import DEFAULT_CURRENCY
@@ -29,7 +29,7 @@ async def add_up_currencies(node: Node) -> None:
 
 
 async def _add_up(ledger: Ledger) -> tuple[CurrencySum, ...] | None:
-    if ledger.read(ListCurrencies()) == CurrenciesFound((DEFAULT_CURRENCY,)):
+    if ledger.currencies == (DEFAULT_CURRENCY,):
         return None
     job = ledger.begin_sum(SumBalances(system=True))
     while (found := job.step()) is None:

@@ -175,6 +175,16 @@ async def balances_of_all_nodes_are_wrong(world, leader, folder):
         running.replica.ledger._accounts.balances[1] += 1
 
 
+async def balances_of_two_currencies_are_wrong_and_cancel(world, leader, folder):
+    async with world.client() as user:
+        await user.bank.add_currency("JPY", exponent=0)
+        await user.bank.create_account("yen", currency="JPY")
+        for running in world.running():
+            running.replica.ledger._accounts.balances[0] -= 1
+            running.replica.ledger._accounts.balances[running.replica.ledger._accounts.numbers["yen"]] += 1
+        await user.bank.create_account("later")
+
+
 async def disk_has_no_room_for_a_snapshot(world, leader, folder):
     world.hosts[leader].disk.full = True
     async with world.client(leader) as user:
@@ -228,6 +238,7 @@ FAULTS = [
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
     (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),
+    (balances_of_two_currencies_are_wrong_and_cancel, 15, {"BankImbalance": 6}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),
     (certificate_is_old, 15, {"BankCertificateExpires": 1}),
     (clock_of_the_leader_is_wrong, 45, {"BankClockWrong": 1}),

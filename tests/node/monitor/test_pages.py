@@ -11,8 +11,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from bankctl.commands.cluster import CLUSTER, NODES, node_row, summary
 from bankctl.printing.columns import to_json
 from bankd.auth.roles import Role
-from bankd.cluster_view import view_of
+from bankd.client import NO_FLOOR, legs
+from bankd.cluster_view import check_sum, view_of
 from bankd.config import Config
+from bankd.core.ledger.reads import sums
 from bankd.http.pages import Request
 from bankd.node.driver.view import node_status
 from bankd.node.monitor.dashboard import Dashboard
@@ -20,11 +22,14 @@ from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
 from tests.http.asking import Asker
 from tests.in_process.harness.client import CLUSTER as CLUSTER_NAME
+from tests.in_process.harness.world import address_of
 from tests.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.node.scenarios import in_world
 from tests.requirements import needs
 from tests.tls.certificates import client
 from tests.tls.test_chain import let_days_pass
+
+POOR = legs.transfer("yen", "ext", 1000, currency="JPY")
 
 
 async def visit(world, node_id, context=None):
@@ -71,6 +76,66 @@ async def test_metrics_tell_what_the_cluster_does(world):
     shown = figures((await (await visit(world, leader)).get("/metrics")).body)
     assert shown["bank_peer_connected", follower] == 0
     assert shown["bank_member_state", follower, "dead"] == 1
+
+
+async def open_yen(bank):
+    await bank.create_account("a", initial_balance=100)
+    await bank.add_currency("JPY", exponent=0)
+    await bank.submit([legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("yen", currency="JPY")])
+
+
+@in_world()
+async def test_only_transfers_count_as_transfers_and_each_refusal_once(world):
+    show_pages(world)
+    await world.start()
+    leader = await world.wait_leader()
+    async with world.client() as user:
+        await open_yen(user.bank)
+        await user.bank.submit([legs.transfer("ext", "yen", 5, currency="JPY"), legs.check("yen", balance_min=5)])
+        for _ in range(2):  # a retry is not counted
+            await user.bank.try_submit([legs.transfer("ext", "yen", 5, currency="JPY")] * 2 + [POOR], tx_id="poor")
+            await user.bank.try_transfer("a", "yen", 1, tx_id="mixed")
+            await user.bank.try_transfer("a", "nobody", 1, tx_id="nobody")
+        await user.bank.try_transfer("a", "nobody", 2, tx_id="nobody")  # and neither is an id conflict
+        await user.bank.cluster.snapshot(endpoint=address_of(follower := world.followers()[0]))
+    shown = figures((await (await visit(world, leader)).get("/metrics")).body)
+    refusals = {key[1]: count for key, count in shown.items() if key[0] == "bank_ledger_refusals_total" and count}
+    assert refusals == {"INSUFFICIENT_FUNDS": 1, "CURRENCY_MISMATCH": 1, "INVALID_ACCOUNT": 1}
+    assert shown["bank_ledger_transfers_total",] == 6
+    await world.hosts[follower].shut_down()
+    await world.start(follower)
+    await trio.sleep(3)
+    assert node_status(world.node(follower)).snapshot_index
+    assert node_status(world.node(follower)).transfers == 6
+
+
+@in_world()
+async def test_errors_in_two_currencies_are_shown_although_they_cancel(world, monkeypatch):  # M1
+    monkeypatch.setattr(sums, "STEP_ACCOUNTS", 2)
+    show_pages(world)
+    await world.start()
+    leader = await world.wait_leader()
+    visitor = await visit(world, leader)
+    assert "sums" not in json.loads((await visitor.get("/status")).body)
+    async with world.client() as user:
+        await open_yen(user.bank)
+        await trio.sleep(2)
+        assert check_sum(view_of([("", await user.bank.cluster.node_status())])).good
+        for node in world.running():
+            node.replica.ledger._accounts.balances[1] += 7
+            node.replica.ledger._accounts.balances[3] -= 7
+        await user.bank.create_account("b")
+        await trio.sleep(2)
+        check = check_sum(view_of([("", await user.bank.cluster.node_status())]))
+    assert (check.good, check.detail) == (False, "of the balances of a currency is not 0: 0.07, -7 JPY")
+    visitor = await visit(world, leader)
+    shown = figures((await visitor.get("/metrics")).body)
+    assert shown["bank_ledger_imbalance",] == 0
+    assert [shown["bank_ledger_currency_imbalance", code] for code in ("default", "JPY")] == [7, -7]
+    assert json.loads((await visitor.get("/status")).body)["sums"] == [
+        {"exponent": "2", "imbalance": "7", "accounts": "3"},
+        {"currency": "JPY", "exponent": "0", "imbalance": "-7", "accounts": "2"},
+    ]
 
 
 def check_metrics(text):

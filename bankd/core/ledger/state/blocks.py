@@ -57,6 +57,7 @@ class StateHead:
     entries: int  # rows of EntryRows
     transfers: int  # likewise
     currencies: tuple[Currency, ...] = (DEFAULT_CURRENCY,)  # by number; the default one first
+    other_rows: int = 0  # how many of `transfers` are rows of another kind
 
     @property
     def rows(self) -> int:

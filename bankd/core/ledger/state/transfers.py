@@ -100,6 +100,7 @@ class Transfers:
 
     _accounts: Accounts
     filed: Filed | None = None
+    other_rows: int = attrs.field(init=False, default=0)  # how many rows are not transfers, in history files too
     runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
     index: TransferIndex = attrs.field(init=False)
     _sources: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
@@ -218,8 +219,10 @@ class Transfers:
             return  # only retries: an entry without rows would make the bisection longer
         self.runs.append(len(self), index, time_ns)
         self._append(rows)
-        possible = not rows.optional or self._add_reversals(rows)
-        assert possible, "a reversal returned more than was left"
+        if rows.optional:
+            self.other_rows += len(rows.optional.get("kind", ()))
+            possible = self._add_reversals(rows)
+            assert possible, "a reversal returned more than was left"
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"
 
     def extend(self, rows: TransferRows) -> bool:
