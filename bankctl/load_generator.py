@@ -264,8 +264,8 @@ def run_in_time(context: CommandContext, main: Callable[[], Awaitable[T]]) -> T:
     return run_tasks(limited)
 
 
-async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]]) -> None:
-    """Call `act` for every item, TASKS at a time. The first BankError is raised, and the rest is skipped."""
+async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:
+    """Call `act` for every item, `tasks` at a time. The first BankError is raised, and the rest is skipped."""
     left = iter(items)
     failures: list[BankError] = []
 
@@ -278,7 +278,7 @@ async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]]) -> N
             nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        for _ in range(TASKS):
+        for _ in range(tasks):
             nursery.start_soon(work)
     if failures:
         raise failures[0]
