@@ -65,6 +65,7 @@ class Column:
     since: int  # the cluster version that brought it
     compared: bool = True  # a retry with another value is an id conflict (K3)
     searched: bool = False  # the `text` of ListTransfers looks into it
+    repeats: bool = False  # many rows have equal values, so they share them in memory
     # What an error calls one value. Snapshots list the rows that have one in the field `<noun>_rows`.
     noun: str = attrs.Factory(lambda own: own.name, takes_self=True)
     # What precedes the values in the state digest, so that equal values in different columns give different digests.
@@ -87,12 +88,14 @@ OPTIONAL: Final = (
     Column(6, "reference", "references", Kind.TEXT, REFERENCE_BYTES_MAX, since=4, searched=True),
     Column(7, "reverses", "reverses", Kind.ID, ID_BYTES_MAX, since=4, noun="reversal"),
     # A row stores no value for the default currency, even if the request named it by its code.
-    Column(8, "currency", "currencies", Kind.CODE, CURRENCY_BYTES_MAX, since=7),
+    Column(8, "currency", "currencies", Kind.CODE, CURRENCY_BYTES_MAX, since=7, repeats=True),
 )
 
 
 def _of_legs(number: int, name: str, kind: Kind, limit: int = BALANCE_MAX, *, compared: bool = True) -> Column:
-    return Column(number, name, name, kind, limit, since=7, compared=compared)
+    return Column(
+        number, name, name, kind, limit, since=7, compared=compared, repeats=kind not in (Kind.NUMBER, Kind.FLAG)
+    )
 
 
 # proto/ledger.proto says what most of them mean.

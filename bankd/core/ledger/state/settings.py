@@ -13,13 +13,13 @@ import attrs
 
 from bankd.core.ledger.state.blocks import SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
+from bankd.core.ledger.state.sparse_column import SHARED_MAX, shared
 from bankd.types import NO_CEILING, AccountState
 
 ALLOW_DEBITS: Final = frozenset({AccountState.OPEN, AccountState.NO_CREDITS})
 ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
 
 _UNREACHABLE: Final = 2**65  # no balance comes near it, with or without an amount
-_SHARED_MAX: Final = 4096  # so many recent values are found again; an account with a rarer one keeps its own copy
 
 
 @attrs.frozen
@@ -37,16 +37,11 @@ class Bounds:
     highest: int = attrs.field(eq=False)
 
 
-@lru_cache(maxsize=_SHARED_MAX)
+@lru_cache(maxsize=SHARED_MAX)
 def make_bounds(floor: int, ceiling: int, state: str) -> Bounds:
     lowest = floor if state in ALLOW_DEBITS else _UNREACHABLE
     highest = ceiling if state in ALLOW_CREDITS else -_UNREACHABLE
     return Bounds(floor, ceiling, AccountState(state), lowest, highest)
-
-
-@lru_cache(maxsize=_SHARED_MAX)
-def _shared(labels: str) -> str:
-    return labels
 
 
 DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN)
@@ -66,14 +61,14 @@ class Settings:
     def append(self, currency: int, bounds: Bounds, labels: str) -> None:
         self.currencies.append(currency)
         self.bounds.append(bounds)
-        self.labels.append(_shared(labels))
+        self.labels.append(shared(labels))
         self.updated_indexes.append(0)
 
     def pop(self) -> None:
         del self.currencies[-1], self.bounds[-1], self.labels[-1], self.updated_indexes[-1]
 
     def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
-        self.bounds[number], self.labels[number], self.updated_indexes[number] = bounds, _shared(labels), index
+        self.bounds[number], self.labels[number], self.updated_indexes[number] = bounds, shared(labels), index
 
     def describe(self, number: int) -> bytes:
         """Return the currency and the settings of an account, for the state digest."""
@@ -99,5 +94,5 @@ class Settings:
         """Append settings of a frozen state."""
         self.currencies += rows.currencies
         self.bounds += map(make_bounds, rows.floors, rows.ceilings, rows.states)
-        self.labels += map(_shared, rows.labels)
+        self.labels += map(shared, rows.labels)
         self.updated_indexes += rows.updated_indexes

@@ -3,9 +3,18 @@
 from array import array
 from bisect import bisect_left
 from collections.abc import Mapping
-from typing import Any
+from functools import lru_cache
+from typing import Any, Final
 
 import attrs
+
+SHARED_MAX: Final = 4096  # so many recent values are found again; a rarer one takes memory for each row or account
+
+
+@lru_cache(maxsize=SHARED_MAX, typed=True)
+def shared(value: Any) -> Any:
+    """Return an equal value that is in memory already, if a recent call had one, so that no second copy is kept."""
+    return value
 
 
 @attrs.define(eq=False)
@@ -15,6 +24,7 @@ class SparseColumn:
     Invariant: `rows` and `values` have equal lengths, and only a forgotten value is None.
     """
 
+    _repeats: bool = False  # many rows have equal values, such as a currency
     rows: "array[int]" = attrs.field(factory=lambda: array("Q"))
     values: list[Any] = attrs.field(factory=list)
     _forgotten: int = attrs.field(init=False, default=0)  # the number of forgotten places at the front
@@ -22,7 +32,7 @@ class SparseColumn:
     def extend(self, first: int, values: Mapping[int, Any]) -> None:
         """Append the values of a block. Row 0 of the block is row `first` here."""
         self.rows.extend([first + row for row in values])
-        self.values += values.values()
+        self.values += map(shared, values.values()) if self._repeats else values.values()
 
     def block(self, begin: int, end: int) -> dict[int, Any]:
         """Return the values of these rows as those of a block that starts at row `begin`."""

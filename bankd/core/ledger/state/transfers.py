@@ -29,7 +29,7 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import NO_VALUES, Values
+from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import Filed, FiledTransfer
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
@@ -245,7 +245,7 @@ class Transfers:
             self._unknown_pairs.update(zip([first + row for row in refused], rows.unknown_pairs, strict=True))
         for name, values in rows.optional.items():
             if name not in self._optional:
-                self._optional[name] = SparseColumn()
+                self._optional[name] = SparseColumn(STORED[name].repeats)
             self._optional[name].extend(first, values)
 
     def _add_reversals(self, rows: TransferRows) -> bool:
