@@ -44,7 +44,9 @@ REFERENCE_BYTES_MAX: Final = 128  # K19
 REVERSALS_MAX: Final = 100  # K20: of one transfer
 BATCH_TRANSFERS_MAX: Final = 8192  # K16: rows of one SubmitTransfers call, about 3.2 MiB with the longest ids
 LEGS_MAX: Final = 1000  # K23: of one transaction
-BATCH_LEGS_MAX: Final = 4096  # K16: of all transactions of one call; a node is busy with them for one heartbeat at most
+BATCH_LEGS_MAX: Final = (
+    1024  # K16: of all transactions of one call, so that it holds a node up no longer than one of them
+)
 DRY_RUNS_MAX: Final = 8  # K37: that one node works on; each may take 30 MB
 DRY_RUN_CALLS_MAX: Final = 500  # K37: of one request
 DRY_RUN_KEYS_MAX: Final = 5000  # K37: that one request carries or keeps; LEGS_MAX legs name fewer

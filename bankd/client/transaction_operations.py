@@ -75,7 +75,7 @@ class TransactionOperations(Client, Protocol):
     ) -> list[Transaction]:
         """Make many transactions, and return one result for each, in order. A failure is in its `Transaction.error`.
 
-        They travel in requests of at most `batch_size` legs (1 to 4,096), several requests at a time. A transaction
+        They travel in requests of at most `batch_size` legs (1 to 1,024), several requests at a time. A transaction
         with more legs has a request of its own. Each request has `timeout_s` seconds. The transactions of one request
         take effect in order, but a retried request may come after a later one.
 

@@ -12,14 +12,13 @@ from bankd.types import LABELS_BYTES_MAX, LABELS_MAX
 PAIR_END: Final = "\x1e"
 KEY_END: Final = "\x1f"
 
-# A separator in a key or a value becomes another control character. So validation finds it, and it makes no new pair.
-_NO_SEPARATORS: Final = str.maketrans(PAIR_END + KEY_END, "\0\0")
-
 
 def pack_labels(labels: Mapping[str, str]) -> str:
     """Return the text for these labels, which need not be valid. It is empty if there are none."""
-    pairs = [(key.translate(_NO_SEPARATORS), labels[key].translate(_NO_SEPARATORS)) for key in sorted(labels)]
-    return PAIR_END.join(map(KEY_END.join, pairs))
+    packed = PAIR_END.join([key + KEY_END + labels[key] for key in sorted(labels)])
+    if packed.count(KEY_END) + packed.count(PAIR_END) >= 2 * len(labels) > 0:
+        return packed.replace(KEY_END, "\0")  # a key or a value has a separator: it must make no valid pair
+    return packed
 
 
 def unpack_labels(packed: str) -> dict[str, str]:

@@ -85,7 +85,7 @@ def test_a_field_that_the_node_does_not_know_refuses_the_request():
 
 
 @pytest.mark.parametrize(
-    "body", [b"\x0a\x00" * 1_500_000, b"\x0a\x00" * (BATCH_LEGS_MAX + 1), b"\x0a\x04\x12\x00\x12\x00" * 2049], ids=len
+    "body", [b"\x0a\x00" * 1_500_000, b"\x0a\x00" * (BATCH_LEGS_MAX + 1), b"\x0a\x04\x12\x00\x12\x00" * 513], ids=len
 )
 def test_too_many_transactions_or_legs_are_refused_before_they_are_read(body):
     refusal = decode_request(Method.SUBMIT_TRANSACTIONS, body)

@@ -82,7 +82,6 @@ def _rows_of(transaction: Transaction) -> list[_Row]:
 
 def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
     """Apply consecutive commands, which must be well formed. Return one answer for each."""
-    recorder.legs += sum([command.leg_count for command in commands])
     return _Applier(recorder).apply(commands)
 
 
@@ -100,6 +99,7 @@ class _Applier:
     def apply(self, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
         sent = [(transaction, command) for command in commands for transaction in command.transactions]
         ids = [transaction.row_ids for transaction, _ in sent]
+        self._recorder.leg_work += sum([1 + len(leg.values) for transaction, _ in sent for leg in transaction.legs])
         is_new = self._transfers.add_whole(ids)
         moments = [
             None if new and self._decide(*one, own) else self._moment()

@@ -122,7 +122,7 @@ class Ledger:
             lambda own: PastAccounts(own._accounts, own._transfers, own._history.by_account), takes_self=True
         ),
     )
-    legs_applied: int = attrs.field(init=False, default=0)  # by this object, retries included; no part of the state
+    leg_work: int = attrs.field(init=False, default=0)  # see `Recorder`; for estimates, and no part of the state
     _sums: Sums = attrs.field(init=False, default=attrs.Factory(lambda own: Sums(own._accounts), takes_self=True))
     _dry_runs: DryRuns = attrs.field(
         init=False,
@@ -194,7 +194,7 @@ class Ledger:
             run = list(group)
             outcomes += applier(recorder, run) if applier else [self._apply_other(one, recorder) for one in run]
         self.digest = chained(self.digest, index, self.last_time_ns, recorder.trace)
-        self.legs_applied += recorder.legs
+        self.leg_work += recorder.leg_work
         return outcomes
 
     def skip(self, index: LogIndex) -> None:

@@ -5,12 +5,13 @@ transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"
 """
 
 from collections.abc import Mapping, Sequence, Set
-from typing import Final
+from functools import lru_cache
+from typing import Any, Final
 
 import attrs
 
 from bankd.core.columns import STORED, Values
-from bankd.core.labels import unpack_labels
+from bankd.core.labels import KEY_END, PAIR_END
 from bankd.core.ledger.commands import Leg, SubmitTransactions, SubmitTransfers, Transaction
 from bankd.core.ledger.validation import (
     BATCH_EMPTY,
@@ -43,6 +44,7 @@ LEGS_OUT_OF_RANGE: Final = "LEGS_OUT_OF_RANGE"
 
 HEADER_ID_BYTES_MAX: Final = ID_BYTES_MAX - len(f"#{LEGS_MAX}")  # so that the id of every leg is valid
 
+_RECENT_CHARS_MAX: Final = 256
 _OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
 _OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
 _SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels"})
@@ -150,7 +152,7 @@ def _validate_leg(leg: Leg) -> Refusal | None:
         return refuse(LEG_INVALID, f"a leg must have one of the kinds {', '.join(_FIELDS)}")
     elif leg.target or leg.amount or (leg.source and kind is LegKind.CURRENCY):
         return refuse(LEG_INVALID, f"a leg of the kind {kind} moves no money")
-    refusal = _validate_values(values, _FIELDS[kind], f"a leg of the kind {kind}", may_remove=kind is LegKind.UPDATE)
+    refusal = _validate_values(values, _FIELDS[kind], "this kind of leg", may_remove=kind is LegKind.UPDATE)
     fault = refusal is None and _contradiction(kind, values)
     return refuse(LEG_INVALID, fault) if fault else refusal
 
@@ -159,13 +161,24 @@ def _validate_values(values: Values, allowed: Set[str], whose: str, *, may_remov
     for name, value in values.items():
         if name not in allowed:
             return refuse(LEG_INVALID, f"{whose} has no field {name}")
-        if value == "":
-            return refuse(LEG_INVALID, f"{name} is empty: leave it out")
-        if (refusal := validate_value(STORED[name], value)) is not None:
+        is_long = isinstance(value, str) and len(value) > _RECENT_CHARS_MAX
+        if refusal := (_validate_value if is_long else _validate_recent_value)(name, value, may_remove):
             return refusal
-        if name in ("labels", "account_labels") and not may_remove and not all(unpack_labels(value).values()):
-            return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
     return None
+
+
+def _validate_value(name: str, value: Any, may_remove: bool) -> Refusal | None:
+    if value == "":
+        return refuse(LEG_INVALID, f"{name} is empty: leave it out")
+    if (refusal := validate_value(STORED[name], value)) is not None:
+        return refusal
+    if name in ("labels", "account_labels") and not may_remove and KEY_END + PAIR_END in value + PAIR_END:
+        return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
+    return None
+
+
+# Most legs repeat a currency, a floor or a date of those before. A long text is not kept: it may have megabytes.
+_validate_recent_value: Final = lru_cache(maxsize=256)(_validate_value)
 
 
 def _contradiction(kind: LegKind, values: Values) -> str:

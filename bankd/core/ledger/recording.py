@@ -23,7 +23,7 @@ class Recorder:
     index: LogIndex
     time_ns: TimeNs
     trace: list[bytes]
-    legs: int = 0  # of the transactions in the entry so far
+    leg_work: int = 0  # the legs in the entry so far, and their values, which take about as long each
 
     def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
         """Record rows whose ids were just added. Add them to the digest, and the new balance of each account in them.

@@ -19,11 +19,11 @@ K19: an optional text follows the same rules, with the limit of its column. An e
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import date
-from operator import eq
+from operator import eq, lt
 from typing import Any, Final
 
 from bankd.core.columns import OPTIONAL, STORED, Column, Kind
-from bankd.core.labels import labels_fit, pack_labels, unpack_labels
+from bankd.core.labels import KEY_END, PAIR_END, labels_fit
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.errors import Code, Refusal
 from bankd.types import (
@@ -61,6 +61,10 @@ _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
 _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
 _DATE: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
+_NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
+_LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
+_LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
+_LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
 # A time of our days in seconds, milliseconds or microseconds is in this range. As nanoseconds it is a moment of 1970.
@@ -196,14 +200,10 @@ def _is_date(text: str) -> bool:
 
 
 def _are_labels(packed: str) -> bool:
-    if not labels_fit(packed):
+    if not labels_fit(packed) or _LABELS.fullmatch(packed) is None:
         return False
-    labels = unpack_labels(packed)
-    return (
-        all(key and "=" not in key for key in labels)
-        and texts_well_formed([*labels, *labels.values()], LABELS_BYTES_MAX)
-        and pack_labels(labels) == packed
-    )
+    keys = _LABEL_KEY.findall(packed)
+    return all(map(lt, keys, keys[1:]))
 
 
 # For the other kinds of columns: the test of one value, and what a refusal says that it must be.

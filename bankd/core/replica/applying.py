@@ -162,7 +162,7 @@ class Applier:
           UnknownEntryVersion: this program cannot read the cluster version of the first entry in the backlog.
         """
         way_per_entry, way_per_byte = self._policy.commands_bytes, self._policy.entries
-        reversals_before, legs_before = self.ledger.reversal_count, self.ledger.legs_applied
+        reversals_before, legs_before = self.ledger.reversal_count, self.ledger.leg_work
         while self.backlog and budget_ns > 0 and self.distance_left > 0:
             entry = self.backlog[0]
             size = commands = 0
@@ -184,7 +184,7 @@ class Applier:
             ledger, (entries, transfers, requests) = self.ledger, self._marks
             if entry.index >= entries or ledger.transfer_count >= transfers or ledger.request_count >= requests:
                 self._pass_mark()
-            reversals, legs = ledger.reversal_count, ledger.legs_applied
+            reversals, legs = ledger.reversal_count, ledger.leg_work
             budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
             reversals_before, legs_before = reversals, legs
             if self._rows_supplied:

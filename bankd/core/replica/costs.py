@@ -23,7 +23,7 @@ COMMAND_NS: Final = 4_000
 FILED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # more than another transfer: the original and its earlier reversals are looked up
-LEG_NS: Final = 15_000  # a leg of a transaction is decoded, checked and decided on its own
+LEG_NS: Final = 12_000  # a leg of a transaction, or one of its values, is decoded, checked and decided on its own
 
 READ_NS: Final = 5_000
 PAGE_ACCOUNT_NS: Final = 5_500  # found among a million, and written into the response by the node
@@ -34,9 +34,9 @@ PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
 DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
 
-def applying_ns(body_bytes: int, commands: int, reversals: int, legs: int = 0) -> int:
+def applying_ns(body_bytes: int, commands: int, reversals: int, leg_work: int = 0) -> int:
     """Return the time to apply one entry."""
-    return ENTRY_NS + COMMAND_NS * commands + BYTE_NS * body_bytes + REVERSAL_NS * reversals + LEG_NS * legs
+    return ENTRY_NS + COMMAND_NS * commands + BYTE_NS * body_bytes + REVERSAL_NS * reversals + LEG_NS * leg_work
 
 
 def answering_ns(result: Result, account_count: int) -> int:

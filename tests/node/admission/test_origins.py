@@ -10,9 +10,9 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEWEST_VERSIONS, TRANSAC
 from bankd.errors import ProtocolError
 from bankd.node.admission.writes import authorize_write
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
-from bankd.types import BATCH_LEGS_MAX, LegKind, Reason
+from bankd.types import LegKind, Reason
 from bankd.wire import client_codec as codec
-from bankd.wire.frames import CHECKED, FRAME_BYTES_MAX, HEADER_BYTES, REQUEST_BYTES_MAX, encode_frame
+from bankd.wire.frames import CHECKED, FRAME_BYTES_MAX, HEADER_BYTES, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.origins import join_checked, origin_of, split_checked
 from bankd.wire.transactions import decode_transactions_done, transactions_request
@@ -142,13 +142,8 @@ async def test_callers_are_recorded_from_the_raise_on_and_older_leaders_work_bef
 
 def test_write_that_would_fit_no_frame_with_its_origin_is_too_large():
     largest = bytes(FRAME_BYTES_MAX - HEADER_BYTES)
-    admin, manager = Rights(Role.ADMIN, caller="ann"), Rights(Role.MANAGER, prefixes=("s",), caller="risk")
+    admin = Rights(Role.ADMIN, caller="ann")
     assert authorize_write(admin, Method.TRANSFER, largest, NEWEST_VERSIONS)[0].reason == "REQUEST_TOO_LARGE"
-    texts = {"memo": "m" * 256, "reference": "r" * 128}
-    legs = [forced("s" * 128, f"{number:0128}", **texts) for number in range(BATCH_LEGS_MAX)]
-    body = transactions_request([Transaction(leg.target, [leg]) for leg in legs]).SerializeToString()
-    assert len(body) < REQUEST_BYTES_MAX
-    assert authorize_write(manager, Method.SUBMIT_TRANSACTIONS, body, NEWEST_VERSIONS)[0].reason == "REQUEST_TOO_LARGE"
 
 
 @pytest.mark.parametrize("body", [b"", b"\0\0", b"\3\0\0\0ab"])

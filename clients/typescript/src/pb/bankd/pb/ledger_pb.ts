@@ -198,7 +198,7 @@ export const TransferDetailSchema: GenMessage<TransferDetail> = /*@__PURE__*/
   messageDesc(file_bankd_pb_ledger, 2);
 
 /**
- * At most 4,096 legs in all. A request with a field that the node does not know is refused, so that none is dropped unnoticed.
+ * At most 1,024 legs in all. A request with a field that the node does not know is refused, so that none is dropped unnoticed.
  *
  * @generated from message bank.v1.SubmitTransactionsRequest
  */
