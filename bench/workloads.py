@@ -17,7 +17,7 @@ import attrs
 import trio
 
 from bankctl.load_generator import for_each
-from bankd.client import BankClient, TransferRequest
+from bankd.client import BankClient, TransferRequest, legs
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import DeadlineExceeded, Unavailable
 
@@ -93,6 +93,30 @@ async def run_callers(calls: Sequence[Callable[[int], Awaitable[int]]], *, secon
 async def transfers(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
     """One transfer a call. All callers share the client."""
     return await run_callers([partial(_transfer, client, accounts)] * callers, seconds=seconds)
+
+
+async def hot_transfers(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
+    """One transfer a call, and all of them credit the last account."""
+
+    async def call(number: int) -> int:
+        await client.transfer(account(pair(number, accounts - 2)[0]), account(accounts - 1), 1)
+        return 1
+
+    return await run_callers([call] * callers, seconds=seconds)
+
+
+async def checkouts(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
+    """One transaction a call: a buyer pays a seller, the one fee account and the one tax account, the last two."""
+    fees, tax = account(accounts - 2), account(accounts - 1)
+
+    async def call(number: int) -> int:
+        buyer, seller = map(account, pair(number, accounts - 2))
+        await client.submit(
+            [legs.transfer(buyer, seller, 78), legs.transfer(buyer, fees, 3), legs.transfer(buyer, tax, 19)]
+        )
+        return 1
+
+    return await run_callers([call] * callers, seconds=seconds)
 
 
 @contextmanager

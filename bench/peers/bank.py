@@ -35,6 +35,8 @@ class Bank:
         return {
             "one-caller": self._one_caller,
             "shared-client": partial(self._through_one_client, partial(workloads.transfers, callers=CALLERS)),
+            "hot-account": partial(self._through_one_client, partial(workloads.hot_transfers, callers=CALLERS)),
+            "checkouts": partial(self._through_one_client, partial(workloads.checkouts, callers=CALLERS)),
             "connections": partial(trio.run, self._connections),
             "processes": self._processes,
             "batches": partial(self._through_one_client, workloads.batches),

@@ -23,6 +23,7 @@ class Goal:
 GOALS: Final = {
     "one-caller": Goal("PostgreSQL", 1),
     "shared-client": Goal("PostgreSQL", 5),
+    "checkouts": Goal("PostgreSQL", 10),
     "connections": Goal("PostgreSQL", 1.5),
     "processes": Goal("PostgreSQL", 1),
     "batches-1000": Goal("PostgreSQL", 2),

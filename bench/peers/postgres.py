@@ -58,6 +58,24 @@ TRANSFER: Final = rf"""
 \set target (:source + random(1, :accounts - 1)) % :accounts
 SELECT transfer((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :source::integer, :target::integer, 1);
 """
+# The accounts that every call changes have the highest numbers. So they are locked last, and for the shortest time.
+HOT_TRANSFER: Final = rf"""
+\set number :number + 1
+\set low {ID_HALF} + :client_id * {1 << 40} + :number
+\set source random(0, :accounts - 3)
+\set target :accounts - 1
+SELECT transfer((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :source::integer, :target::integer, 1);
+"""
+CHECKOUT: Final = rf"""
+\set number :number + 1
+\set low {ID_HALF} + :client_id * {1 << 40} + :number
+\set fees :accounts - 2
+\set tax :accounts - 1
+\set buyer random(0, :fees - 1)
+\set seller (:buyer + random(1, :fees - 1)) % :fees
+SELECT checkout((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :buyer::integer,
+                ARRAY[:seller::integer, :fees::integer, :tax::integer], ARRAY[78, 3, 19]);
+"""
 READ: Final = r"""
 \set account random(0, :accounts - 1)
 SELECT balance FROM accounts WHERE id = :account::integer;
@@ -88,6 +106,8 @@ class Postgres:
         return {
             "one-caller": self._one_caller,
             "shared-client": partial(self._pgbench, TRANSFER),  # a connection has one transaction at a time
+            "hot-account": partial(self._pgbench, HOT_TRANSFER),
+            "checkouts": partial(self._pgbench, CHECKOUT),
             "connections": partial(self._pgbench, TRANSFER),
             "processes": self._processes,
             "batches": partial(self._batches, "transfer_set", self._accounts),

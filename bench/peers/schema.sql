@@ -32,6 +32,34 @@ BEGIN
     RETURN false;
 END $$;
 
+CREATE TABLE checkouts (
+    id uuid PRIMARY KEY, buyer integer NOT NULL, payees integer[] NOT NULL, amounts bigint[] NOT NULL, succeeded boolean NOT NULL
+);
+
+-- A buyer pays a seller and then accounts with higher numbers, all or none. One row records all legs, which is the least work.
+CREATE FUNCTION checkout(new_id uuid, debited integer, credited integer[], moved bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    total bigint := (SELECT sum(amount) FROM unnest(moved) AS amount);
+BEGIN
+    INSERT INTO checkouts VALUES (new_id, debited, credited, moved, true) ON CONFLICT (id) DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN (SELECT succeeded FROM checkouts WHERE id = new_id);
+    END IF;
+    IF credited[1] < debited THEN  -- accounts are locked in the order of their numbers
+        PERFORM FROM accounts WHERE id = credited[1] FOR NO KEY UPDATE;
+    END IF;
+    UPDATE accounts SET balance = balance - total WHERE id = debited AND balance >= total;
+    IF NOT FOUND THEN
+        UPDATE checkouts SET succeeded = false WHERE id = new_id;
+        RETURN false;
+    END IF;
+    FOR leg IN 1 .. cardinality(credited) LOOP
+        UPDATE accounts SET balance = balance + moved[leg] WHERE id = credited[leg];
+        IF NOT FOUND THEN RAISE EXCEPTION 'there is no account %', credited[leg]; END IF;
+    END LOOP;
+    RETURN true;
+END $$;
+
 -- A batch, one transfer after the other, in one transaction.
 CREATE FUNCTION transfer_each(ids uuid[], debited integer[], credited integer[], moved bigint[]) RETURNS boolean[] LANGUAGE plpgsql AS $$
 BEGIN

@@ -191,6 +191,18 @@ def test_transfer_in_postgres_takes_effect_once_and_never_without_funds(server, 
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("buyer", "seller"), [(1, 2), (2, 1)])
+def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
+    with server.connect() as connection:
+        connection.execute("BEGIN")
+        for tx_id, amounts, succeeds in [(ID, [78, 3, 19], True), (OTHER_ID, [1, 1, TOO_MUCH], False)] * 2:
+            statement = "SELECT checkout(%s, %s, %s::integer[], %s::bigint[])"
+            assert connection.execute(statement, (tx_id, buyer, [seller, 8, 9], amounts)).fetchone() == (succeeds,)
+        assert balances(connection) == {buyer: -100, seller: 78, 8: 3, 9: 19}
+        connection.execute("ROLLBACK")
+
+
+@pytest.mark.long
 def test_batch_in_postgres_gives_the_same_as_a_set_and_one_by_one(server):
     """The second transfer can be paid only with the money of the first, and the last has the id of the first."""
     rows = [
