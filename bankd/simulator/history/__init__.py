@@ -24,12 +24,15 @@ steps, from cheap to thorough:
     unknown.py         which writes of unknown outcome took effect?
     readings.py        which writes can have come before a balance that was read?
     ordering.py        an order in which all of that is true
-    linearizability.py if none is found, try all orders, up to a bound
+    all_orders.py    if none is found, try all orders, up to a bound
 
 Money is what makes this fast. A register only says who wrote last. A balance is a sum, and few sets of writes add up
 to it.
 
+That holds for plain transfers only. In both checkers, the parts of a history that have transactions take the steps in
+`legs/`.
+
 No rule of the bank is shared with `bankd.core.ledger`, which the checkers would otherwise repeat the mistakes of. The
-two checkers have their own rules as well. Only answers without a log index are judged by the same code (`effects.py`,
-`readings.py`).
+two checkers have their own rules as well. Only answers without a log index (`effects.py`, `readings.py`) and
+transactions are judged by the same code.
 """

@@ -1,15 +1,15 @@
-"""The rules of the bank for the search: one command at a time, each with its answer (docs/guarantees.md).
+"""The rules of a bank with plain transfers, for the search: one command at a time, each with its answer.
 
 The search tries commands in many orders, so a bank never changes: `answer` returns another one. It holds facts, which
 stay once they are known (the recorded outcome of an id, an open account), and the sums of money that moved. To copy
 little, a bank holds only what is new and refers to an older bank for the rest.
 """
 
-from typing import Final
+from typing import ClassVar, Final
 
 import attrs
 
-from bankd.simulator.history.records import Balance, Move, Open, Operation, OutcomeOf
+from bankd.simulator.history.records import Balance, Move, Open, Operation, OutcomeOf, Transact
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -44,6 +44,8 @@ Answer = tuple[Fact, ...] | Fact | int | None
 
 @attrs.frozen(eq=False)
 class Bank:
+    fingerprint: ClassVar[int] = 0  # nothing in it depends on the order of commands that got the same answers
+
     _under: "Bank | None" = None
     _facts: dict[Key, Fact] = attrs.field(factory=dict)
     _moved: dict[AccountId, int] = attrs.field(factory=dict)
@@ -55,6 +57,8 @@ class Bank:
                 return self.balance(account), self
             case OutcomeOf(tx_id, _):
                 return self._fact(("transfer", tx_id)), self
+            case Transact():
+                raise AssertionError("a part with a transaction has the bank of `legs`")
         after = Bank(self._under, dict(self._facts), dict(self._moved))
         facts = after._do(operation)
         return facts, self if len(after._facts) == len(self._facts) else after._compact()

@@ -1,17 +1,18 @@
 """The calls that the search puts in order, in parts that have nothing to do with each other.
 
-Calls belong to one part if they share an account or an id. `@opening` pays every opening. It connects them only where
-that can be seen: if its balance is read, or if the openings could bring it to its limit.
+Calls belong to one part if they share an account, an id or the code of a currency. `@opening` pays every opening. It
+connects them only where that can be seen: if its balance is read, or if the openings could bring it to its limit.
 """
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
-from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Answer, Fact
+from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Answer, Bank, Fact
+from bankd.simulator.history.legs.bank import FullBank, Outcome, ids_of, transactions_of
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
@@ -27,6 +28,8 @@ from bankd.simulator.history.records import (
     Record,
     Refused,
     Result,
+    Transact,
+    Transacted,
 )
 from bankd.types import (
     BALANCE_MAX,
@@ -34,12 +37,15 @@ from bankd.types import (
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     Lease,
+    LegKind,
     Linearizable,
+    Reason,
     TransferStatus,
 )
 
-Name = tuple[str, str]  # ("account", ...), ("transfer", ...), ("request", ...)
+Name = tuple[str, str]  # ("account", ...), ("transfer", ...), ("request", ...), ("currency", ...)
 
+_IDS: Final = ("transfer", "request")
 _TRANSFER_FIELDS: Final = ("from", "to", "amount")
 _OPENING_FIELDS: Final = ("", "account", "initial_balance")
 
@@ -56,6 +62,15 @@ class Call:
     names: frozenset[Name]
     index: int | None = None  # of the state that was read, where the answer says so
     asked_again: bool = False  # another call carries or asks for one of its ids
+    together: tuple["Call", ...] = ()  # further reads of the same state, between which nothing can come
+
+    @cached_property
+    def codes(self) -> frozenset[Name]:
+        return frozenset(name for name in self.names if name[0] == "currency")
+
+    @property
+    def rows(self) -> int:
+        return len(self.operation.tx_ids) if isinstance(self.operation, Move) else 1
 
     def changes_something(self, answer: Answer) -> bool:
         """Whether any answer could differ if a write of unknown outcome has this effect."""
@@ -68,6 +83,14 @@ class Part:
     """Connected calls in the order of time. `returns`: the calls that returned, by return."""
 
     calls: list[Call]
+
+    @cached_property
+    def is_plain(self) -> bool:
+        return all(is_plain(call.operation) for call in self.calls)
+
+    def bank(self) -> Bank | FullBank:
+        """An empty bank that knows the rules which these calls need."""
+        return Bank() if self.is_plain else FullBank()
 
     @cached_property
     def returns(self) -> list[Call]:
@@ -105,9 +128,21 @@ class Part:
         return windows
 
 
-def parts_of(records: Sequence[Record]) -> tuple[list[Part], int]:
-    """The parts, and how many records have no place in an order: refused, unanswered reads, reads of older states."""
-    calls = [call for number, record in enumerate(records) if (call := _call(number, record)) is not None]
+def is_plain(operation: Operation) -> bool:
+    """Whether only balances decide it, as long as all other calls of its part are plain, too."""
+    if type(operation) is Move:
+        return not (operation.currencies or operation.reverses)
+    return type(operation) is not Transact
+
+
+def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[list[Part], int]:
+    """The parts, and how many records have no place in an order: refused, unanswered reads, reads of older states.
+
+    With `all_reads`, the reads of older states are in the parts.
+    """
+    calls = [call for number, record in enumerate(records) if (call := _call(number, record, all_reads)) is not None]
+    if not all(is_plain(call.operation) for call in calls):
+        calls = _with_codes_of_their_ids(calls)
     if not _opening_shows(calls):
         shared = frozenset({("account", str(OPENING_ACCOUNT))})
         calls = [attrs.evolve(call, names=call.names - shared) for call in calls]
@@ -116,34 +151,37 @@ def parts_of(records: Sequence[Record]) -> tuple[list[Part], int]:
     return parts, len(records) - len(calls)
 
 
-def _call(number: int, record: Record) -> Call | None:
+def _call(number: int, record: Record, all_reads: bool) -> Call | None:
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
     if isinstance(operation, Balance | OutcomeOf) and (
-        result is None or not isinstance(operation.mode, Linearizable | Lease)
+        result is None or not (all_reads or isinstance(operation.mode, Linearizable | Lease))
     ):
         return None
     if isinstance(operation, Move) and isinstance(result, Moved) and ROW_MALFORMED in result.statuses:
-        operation, result = _well_formed(operation, result)
+        well_formed = [row for row, status in enumerate(result.statuses) if status != ROW_MALFORMED]
+        operation, result = _some_rows(operation, result, well_formed)
     return Call(number, operation, record.call_ns, record.return_ns, result, frozenset(_names(operation)), record.index)
 
 
-def _well_formed(operation: Move, result: Moved) -> tuple[Move, Moved]:
-    """Without the rows that were judged malformed: they had no effect."""
-    rows = [row for row, status in enumerate(result.statuses) if status != ROW_MALFORMED]
-    places = {row: place for place, row in enumerate(rows)}
-    move = Move(
-        tuple([operation.tx_ids[row] for row in rows]),
-        tuple([operation.sources[row] for row in rows]),
-        tuple([operation.targets[row] for row in rows]),
-        tuple([operation.amounts[row] for row in rows]),
-    )
-    return move, Moved(
-        bytes([result.statuses[row] for row in rows]),
-        available={places[row]: balance for row, balance in result.available.items() if row in places},
-        differs={places[row]: fields for row, fields in result.differs.items() if row in places},
-    )
+def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Move, Moved]:
+    def picked(by_row: Mapping[int, Any]) -> dict[int, Any]:
+        return {place: by_row[row] for place, row in enumerate(rows) if row in by_row}
+
+    columns = attrs.astuple(operation, recurse=False)
+    move = Move(*[tuple([column[row] for row in rows]) if column else () for column in columns])
+    statuses = bytes([result.statuses[row] for row in rows])
+    return move, Moved(statuses, *map(picked, (result.decided, result.available, result.differs, result.reasons)))
+
+
+def rows_of(call: Call, rows: Sequence[int]) -> Call:
+    """An answered batch with only these rows, and without the indexes at which they were decided."""
+    assert isinstance(call.operation, Move)
+    assert isinstance(call.result, Moved)
+    operation, result = _some_rows(call.operation, call.result, rows)
+    names = frozenset(_names(operation)) | call.codes
+    return attrs.evolve(call, operation=operation, result=attrs.evolve(result, decided={}), names=names)
 
 
 def _names(operation: Operation) -> Iterable[Name]:
@@ -156,10 +194,37 @@ def _names(operation: Operation) -> Iterable[Name]:
         case Move():
             yield from (("account", account) for account in (*operation.sources, *operation.targets))
             yield from (("transfer", tx_id) for tx_id in operation.tx_ids)
+            yield from (("transfer", tx_id) for tx_id in operation.reverses if tx_id)
+            yield from (("currency", code) for code in operation.currencies if code)
+        case Transact():
+            yield from (("transfer", tx_id) for tx_id in ids_of(operation))
+            for leg in operation.legs:
+                named = (
+                    ("account", leg.source),
+                    ("account", leg.target),
+                    ("transfer", leg.reverses),
+                    ("currency", leg.currency),
+                )
+                yield from (name for name in named if name[1])
+                if leg.kind is LegKind.CURRENCY:
+                    yield "currency", ""  # the default currency gets one code only, and there is a limit for all
         case Balance(account, _):
             yield "account", account
         case OutcomeOf(tx_id, _):
             yield "transfer", tx_id
+
+
+def _with_codes_of_their_ids(calls: Sequence[Call]) -> list[Call]:
+    """Whether a retry is a conflict can depend on a code that only the first try named (K25). So all tries get it."""
+    codes: dict[Name, set[Name]] = defaultdict(set)
+    for call in calls:
+        if isinstance(call.operation, Move | Transact):
+            for one in transactions_of(call.operation):
+                codes["transfer", one.tx_id].update(("currency", leg.currency) for leg in one.legs if leg.currency)
+    return [
+        attrs.evolve(call, names=call.names.union(*[codes[name] for name in call.names if name in codes]))
+        for call in calls
+    ]
 
 
 def _opening_shows(calls: Iterable[Call]) -> bool:
@@ -170,7 +235,7 @@ def _opening_shows(calls: Iterable[Call]) -> bool:
 def _asked_again(calls: Iterable[Call]) -> list[Call]:
     carriers = Counter(name for call in calls for name in call.names)
     return [
-        attrs.evolve(call, asked_again=any(kind != "account" and carriers[kind, id_] > 1 for kind, id_ in call.names))
+        attrs.evolve(call, asked_again=any(kind in _IDS and carriers[kind, id_] > 1 for kind, id_ in call.names))
         for call in calls
     ]
 
@@ -208,16 +273,20 @@ def agrees(operation: Operation, result: Result, answer: Answer) -> bool:
             assert isinstance(answer, tuple)
             refused = TransferStatus.COMMITTED_LIMIT_EXCEEDED if limit_exceeded else ACCOUNT_EXISTED
             return answer[0].status == (OPENED if success else refused)
-        case Conflict(differs=differs):
-            assert isinstance(operation, Open)
+        case Transacted():
             assert isinstance(answer, tuple)
+            return isinstance(answer[0], Outcome) and _outcome_agrees(answer[0], result)
+        case Conflict(differs=differs):
+            assert isinstance(answer, tuple)
+            if not isinstance(operation, Open):
+                return answer[0].status == ROW_ID_CONFLICT
             asked = (OPENING_ACCOUNT, operation.account, operation.balance)
             return _conflicts(answer[0], asked, differs, _OPENING_FIELDS)
         case BalanceFound(balance=balance):
             return answer == balance
         case OutcomeFound():
             answered = Fact((result.source, result.target, result.amount), result.status, result.available)
-            return isinstance(answer, Fact) and _fact_agrees(answer, answered)
+            return isinstance(answer, Fact) and _fact_agrees(answer, answered, result.reason)
         case NotFound():
             return answer is None
         case Refused():
@@ -228,14 +297,24 @@ def _row_agrees(operation: Move, result: Moved, row: int, fact: Fact) -> bool:
     asked = operation.sources[row], operation.targets[row], operation.amounts[row]
     if result.statuses[row] == ROW_ID_CONFLICT:
         return _conflicts(fact, asked, result.differs.get(row, ()), _TRANSFER_FIELDS)
-    return _fact_agrees(fact, Fact(asked, result.statuses[row], result.available.get(row)))
+    return _fact_agrees(fact, Fact(asked, result.statuses[row], result.available.get(row)), result.reasons.get(row))
 
 
-def _fact_agrees(fact: Fact, answered: Fact) -> bool:
+def _outcome_agrees(outcome: Outcome, result: Transacted) -> bool:
+    said = (result.reason, result.leg or outcome.leg, result.amounts or outcome.amounts)
+    is_same = outcome.status != ROW_ID_CONFLICT and said == (outcome.reason, outcome.leg, outcome.amounts)
+    return is_same and result.available in (None, outcome.available)
+
+
+def _fact_agrees(fact: Fact, answered: Fact, reason: Reason | None) -> bool:
+    if reason is not None and reason != (fact.reason if isinstance(fact, Outcome) else fact.status):
+        return False
     available = answered.available in (None, fact.available)
     return fact.asked == answered.asked and fact.status == answered.status and available
 
 
 def _conflicts(fact: Fact, asked: tuple[str, str, int], differs: tuple[str, ...], fields: tuple[str, ...]) -> bool:
+    if isinstance(fact, Outcome):  # what is recorded may be any kind of row, so the fields are not compared
+        return fact.status == ROW_ID_CONFLICT
     differing = {field for field, one, other in zip(fields, fact.asked, asked, strict=True) if one != other}
     return fact.status == ROW_ID_CONFLICT and differing == set(differs)

@@ -17,7 +17,7 @@ An answer to a retry says where the id was decided first. When *that* was lies b
 the id, answered or not, and the first return of an answer that mentions it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final
 
 import attrs
@@ -124,9 +124,12 @@ class Evidence:
     _absences: list[tuple[Key, int, int]] = attrs.field(factory=list)  # id, index of the state, record
     _contradictions: list[Contradiction] = attrs.field(factory=list)
 
-    def gather(self, records: Sequence[Record]) -> None:
+    def gather(self, records: Sequence[Record], left_out: Container[int] = ()) -> None:
+        """`left_out`: the numbers of records that share no account and no id with the others."""
         self._records = records
         for number, record in enumerate(records):
+            if number in left_out:
+                continue
             operation = record.operation
             if type(operation) is Move:  # nearly always
                 self._move(number, record, operation)
@@ -136,6 +139,8 @@ class Evidence:
                 self._open(number, record, operation)
             elif type(operation) is OutcomeOf:
                 self._outcome(number, record, operation)
+            else:
+                self.operations += 1  # a transaction that was refused before the log
         self._conclude()
 
     # Writes
@@ -279,7 +284,8 @@ class Evidence:
     def _read_moment(self, number: int, record: Record, mode: ReadMode, index: int) -> None:
         if type(mode) is AtLeast and index < mode.index:
             self._find("R1", f"a state of index {index} was read where at least {mode.index} was asked for", number)
-        self.real_time.add(2 * index + 1, seen_since(record, mode, self.drift_ppm_max), record.return_ns, number)
+        since = seen_since(record.call_ns, mode, self.drift_ppm_max)
+        self.real_time.add(2 * index + 1, since, record.return_ns, number)
 
     def _not_after(self, decided: int, index: LogIndex | None, number: int, what: str) -> None:
         if index is not None and decided > index:
@@ -358,11 +364,11 @@ class Evidence:
         self.findings.append(Finding(promise, text, records))
 
 
-def seen_since(record: Record, mode: ReadMode, drift_ppm_max: int) -> int:
+def seen_since(call_ns: int, mode: ReadMode, drift_ppm_max: int) -> int:
     """A read in this mode sees all that had returned by then."""
     if type(mode) is Bounded:
-        return record.call_ns - mode.max_age_ms * NS_PER_MS * (1_000_000 + drift_ppm_max) // 1_000_000
-    return LONG_AGO if type(mode) is Stale or type(mode) is AtLeast else record.call_ns
+        return call_ns - mode.max_age_ms * NS_PER_MS * (1_000_000 + drift_ppm_max) // 1_000_000
+    return LONG_AGO if type(mode) is Stale or type(mode) is AtLeast else call_ns
 
 
 def _asked(operation: Move, row: int) -> Asked:

@@ -176,8 +176,10 @@ def _written(item: object) -> object:
             return list(item)
         case dict():
             return {key: _written(value) for key, value in item.items()}
+        case Leg():
+            return _fields_of(item)
         case (Leg(), *_):
-            return list(map(_fields_of, item))
+            return list(map(_written, item))
     return item
 
 

@@ -15,7 +15,6 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.history.bank import Bank
 from bankd.simulator.history.calls import Call, Part, agrees
 from bankd.simulator.history.effects import Contradiction, Effect, Key, asked_by, effects_of
 from bankd.simulator.history.ordering import Order, Ordering
@@ -52,7 +51,7 @@ def _with_and_without_indexes(effects: list[Effect]) -> Iterator[list[Effect]]:
 
 def gives_the_answers(order: Sequence[Call], part: Part) -> bool:
     """Whether this order keeps that of real time, holds every call that was answered, and a bank answers so in it."""
-    bank, latest_call = Bank(), order[0].call_ns if order else 0
+    bank, latest_call = part.bank(), order[0].call_ns if order else 0
     for call in order:
         latest_call = max(latest_call, call.call_ns)
         if call.return_ns is not None and call.return_ns < latest_call:

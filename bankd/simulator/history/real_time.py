@@ -11,7 +11,7 @@ Herlihy and Wing, "Linearizability" (1990), 3.1: the order that must be kept is 
 not overlap.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from itertools import accumulate
 from typing import Final
 
@@ -55,20 +55,34 @@ class RealTime:
         return list(found.values())
 
     def bounds(self) -> "Bounds":
-        return Bounds(sorted((known[2], place) for place, known in self._by_place.items()))
+        places = self._by_place.items()
+        return Bounds(
+            sorted((known[2], place) for place, known in places), [(known[0], place) for place, known in places]
+        )
 
 
 class Bounds:
-    """Says which log indexes a write can have, given the sorted times of all returns and their places."""
+    """Says which places a call can have, given the sorted times of all returns, and the calls, with their places."""
 
-    def __init__(self, returns: list[tuple[int, int]]) -> None:
+    def __init__(self, returns: list[tuple[int, int]], calls: list[tuple[int, int]]) -> None:
+        calls = sorted(calls)
+        self._calls = [called for called, _ in calls]
+        self._lowest = list(accumulate((place for _, place in reversed(calls)), min, initial=NEVER))[::-1]
         self._returns = [returned for returned, _ in returns]
         self._highest = list(accumulate((place for _, place in returns), max))
 
     def write_min(self, call_ns: int) -> int:
         """The lowest index for a write that was called then: after all that had returned."""
+        return self.place_min(call_ns) // 2 + 1
+
+    def place_min(self, call_ns: int) -> int:
+        """The highest place of all that had returned by then."""
         returned = bisect_left(self._returns, call_ns)
-        return self._highest[returned - 1] // 2 + 1 if returned else 1
+        return self._highest[returned - 1] if returned else 0
+
+    def place_max(self, return_ns: int) -> int:
+        """The lowest place of all that was called after then, or NEVER."""
+        return self._lowest[bisect_right(self._calls, return_ns)]
 
 
 def _finding(place: int, record: int, earlier_place: int, later_record: int) -> Finding:

@@ -4,17 +4,20 @@ The log indexes in the answers say in which order things happened, so there is n
 microseconds an operation, and works for all read modes. The checker trusts the indexes: if two nodes disagree about an
 index, it finds that only if an answer fits no log.
 
-The package's header lists the steps. Answers without an index are judged by the order of real time.
+The package's header lists the steps. Answers without an index are judged by the order of real time. Parts of the
+history that have transactions are judged by `legs`, and only real time connects them with the rest.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
-from bankd.simulator.history.calls import parts_of
+from bankd.simulator.history.calls import is_plain, parts_of
 from bankd.simulator.history.decisions import Finding, Report
 from bankd.simulator.history.effects import Contradiction, effects_of
 from bankd.simulator.history.evidence import Evidence
 from bankd.simulator.history.hypotheses import Hypotheses
+from bankd.simulator.history.legs.claims import Claims
+from bankd.simulator.history.legs.log_order import witnessed
 from bankd.simulator.history.readings import UNEXPLAINED, explained
 from bankd.simulator.history.records import Record
 from bankd.simulator.history.replay import Replay
@@ -34,7 +37,11 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     `drift_ppm_max`: how far a node's clock may run apart from the history's, which excuses bounded reads.
     """
     evidence = Evidence(drift_ppm_max)
-    evidence.gather(records)
+    has_legs = not all(is_plain(record.operation) for record in records)
+    with_legs = [part for part in parts_of(records, all_reads=True)[0] if not part.is_plain] if has_legs else []
+    left_out = {call.number for part in with_legs for call in part.calls}
+    evidence.gather(records, left_out)
+    claims = [Claims(part, evidence.real_time, drift_ppm_max) for part in with_legs]
     balances: dict[AccountId, int] = {OPENING_ACCOUNT: 0}
     replay = Replay(balances, _hypotheses(evidence, balances), evidence.record_of)
     for index in sorted(evidence.groups.keys() | evidence.reads.keys()):
@@ -42,15 +49,31 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
             replay.decide(index, group)
         if reads := evidence.reads.get(index):
             replay.read(index, reads)
-    by_time, unjudged = _judged_by_time(records) if evidence.unindexed else ([], 0)
-    findings = (*evidence.findings, *evidence.real_time.judge(), *replay.findings, *by_time)
-    return Report(findings, evidence.operations, evidence.unjudged + replay.unjudged + unjudged)
+    by_time, unjudged = _judged_by_time(records, left_out) if evidence.unindexed else ([], 0)
+    of_legs = _judged_with_legs(claims, evidence)
+    findings = (*evidence.findings, *evidence.real_time.judge(), *replay.findings, *by_time, *of_legs.findings)
+    unjudged += evidence.unjudged + replay.unjudged + of_legs.unjudged
+    return Report(findings, evidence.operations + of_legs.operations, unjudged)
 
 
-def _judged_by_time(records: Sequence[Record]) -> tuple[list[Finding], int]:
+def _judged_with_legs(parts: Sequence[Claims], evidence: Evidence) -> Report:
+    if not parts:
+        return Report((), 0, 0)
+    bounds = evidence.real_time.bounds()
+    judged = [witnessed(claims, bounds) for claims in parts]
+    return Report(
+        tuple([finding for findings, _ in judged for finding in findings]),
+        sum([call.rows for claims in parts for call in claims.part.calls]),
+        sum([unjudged for _, unjudged in judged]),
+    )
+
+
+def _judged_by_time(records: Sequence[Record], left_out: Container[int]) -> tuple[list[Finding], int]:
     """What the order of real time alone forbids, and how many balances without an index could not be judged by it."""
     findings, unjudged = list[Finding](), 0
     for part in parts_of(records)[0]:
+        if part.calls[0].number in left_out:
+            continue
         try:
             for effect, possible in explained(effects_of(part)):
                 unjudged += possible is None and effect.index is None

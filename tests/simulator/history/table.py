@@ -21,6 +21,7 @@ from bankd.simulator.history.records import (
     Record,
     Refused,
     Result,
+    Transacted,
 )
 from bankd.simulator.history.witness import check
 from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountId, LogIndex, ReadMode, TransferStatus, TxId
@@ -152,7 +153,7 @@ def without_indexes(record: Record) -> Record:
     result = record.result
     if isinstance(result, Moved):
         result = attrs.evolve(result, decided={})
-    elif isinstance(result, Opened):
+    elif isinstance(result, Opened | Transacted):
         result = attrs.evolve(result, decided=None)
     elif isinstance(result, OutcomeFound):
         result = attrs.evolve(result, decided=LogIndex(0))

@@ -9,9 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from bankd.simulator.history.all_orders import AllOrders, WorkExhausted
 from bankd.simulator.history.calls import parts_of
 from bankd.simulator.history.effects import Contradiction
-from bankd.simulator.history.linearizability import AllOrders, Verdict, WorkExhausted
+from bankd.simulator.history.linearizability import Verdict
 from bankd.simulator.history.proposal import has_order
 from bankd.simulator.history.records import BalanceFound, Moved, NotFound, OutcomeFound, Record
 from bankd.simulator.history.witness import check, examine

@@ -1,0 +1,154 @@
+"""Try all orders of the calls of a part that real time allows, up to a bound on the work.
+
+`AllOrders` goes through the returns in time. A *state* is the bank after some operations, and which of the operations
+in progress are among them. A returning operation must be among them. If it is not, operations in progress are put in
+order, fewest first, until it can come last with its answer. If there is no way, the search goes back to an earlier
+return. It never enters a state twice.
+
+It stays short without missing an order:
+- Parts of the history that share no account and no id are searched separately; so are, at a return,
+  the operations in progress.
+- An operation that changes nothing and gets its answer now is put in order now.
+- The bank follows from the set of operations in order and their answers. So a state is remembered by their numbers, and
+  by the answers of those whose answer is unknown. With transactions it does not follow, so the bank's fingerprint is
+  remembered, too.
+
+Sources: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for linearizability" (2017):
+memory of states, just-in-time order; Horn and Kroening, "Faster linearizability checking via
+P-compositionality" (2015).
+"""
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+
+import attrs
+
+from bankd.simulator.history.bank import Answer, Bank
+from bankd.simulator.history.calls import Call, Part, agrees
+from bankd.simulator.history.legs.bank import FullBank
+
+
+@attrs.frozen
+class State:
+    """`ordered` are calls in progress, by number, that were put in order; `guessed` the answers of those
+    without one.
+    """
+
+    bank: Bank | FullBank
+    ordered: frozenset[int] = frozenset()
+    guessed: frozenset[tuple[int, Answer]] = frozenset()
+
+    @property
+    def identity(self) -> tuple[frozenset[int], frozenset[tuple[int, Answer]], int]:
+        return self.ordered, self.guessed, self.bank.fingerprint
+
+
+class WorkExhausted(Exception):
+    """Raised by `AllOrders`, caught by its users."""
+
+
+@attrs.define(eq=False)
+class AllOrders:
+    """The search through one part. Its events are calls, with the operations that return one by one."""
+
+    part: Part
+    work_left: int
+    work_earned: int = 0  # by each return that is passed for the first time
+    _left: list[list[State]] = attrs.field(factory=list)  # by number of returns passed: entered, and maybe left
+    farthest: int = -1  # the return that was never passed
+    last: State = attrs.Factory(lambda own: State(own.part.bank()), takes_self=True)  # before it, or after all returns
+    _calls: dict[int, Call] = attrs.field(factory=dict)
+
+    def has_right_order(self) -> bool:
+        """Whether some way leads past every return. Raises WorkExhausted."""
+        returns = self.part.returns
+        if not returns:
+            return True
+        self._calls = {call.number: call for call in self.part.calls}
+        ways = [self._ways(0, self.last)]
+        self._left = [[] for _ in returns]
+        while ways:
+            state = next(ways[-1], None)
+            if state is None:
+                ways.pop()
+            elif len(ways) == len(returns):
+                self.last = state
+                return True
+            elif not any(self._covers(left, state) for left in self._left[len(ways)]):
+                self._left[len(ways)].append(state)
+                ways.append(self._ways(len(ways), state))
+        return False
+
+    def _ways(self, number: int, state: State) -> Iterator[State]:
+        """The states in which this return can be passed, those that order fewest calls first."""
+        call = self.part.returns[number]
+        if number > self.farthest:
+            self.farthest, self.last = number, state
+            self.work_left += self.work_earned
+        if call.number in state.ordered:
+            yield self._without(call, state)
+            return
+        in_progress = self.part.related(number)
+        tried = {state.identity}
+        queue = deque([state])
+        while queue:
+            before = self._idle_ordered(queue.popleft(), in_progress)
+            last = self._ordered(before, call)
+            if last is not None:
+                yield self._without(call, last)
+            for other in in_progress:
+                after = None if other is call or other.number in before.ordered else self._ordered(before, other)
+                if after is not None and after.bank is not before.bank and after.identity not in tried:
+                    tried.add(after.identity)
+                    queue.append(after)
+
+    def _covers(self, left: State, state: State) -> bool:
+        """Whether a state is another one with more calls put in order. Then all that follows was tried from there.
+
+        Calls are put in order as they come: a yes is sure, a no may be wrong and costs only time.
+        """
+        if not (left.ordered <= state.ordered and left.guessed <= state.guessed):
+            return False
+        missing = sorted(state.ordered - left.ordered)
+        while missing:
+            for number in missing:
+                after = self._ordered(left, self._calls[number])
+                if after is not None and after.guessed <= state.guessed:
+                    left = after
+                    missing.remove(number)
+                    break
+            else:
+                return False
+        return left.bank.fingerprint == state.bank.fingerprint
+
+    def _idle_ordered(self, state: State, in_progress: Sequence[Call]) -> State:
+        """With every call in order that changes nothing and gets its answer here."""
+        for call in in_progress:
+            if call.result is not None and call.number not in state.ordered:
+                after = self._ordered(state, call)
+                if after is not None and after.bank is state.bank:
+                    state = after
+        return state
+
+    def _ordered(self, state: State, call: Call) -> State | None:
+        """With this call put in order, if it can be."""
+        if call.number in state.ordered:
+            return state
+        self.work_left -= 1
+        if self.work_left < 0:
+            raise WorkExhausted
+        answer, bank = state.bank.answer(call.operation)
+        if call.result is None:
+            if not call.changes_something(answer):
+                return None
+            return State(bank, state.ordered | {call.number}, state.guessed | {(call.number, answer)})
+        if not agrees(call.operation, call.result, answer):
+            return None
+        for read in call.together:
+            if read.result is None or not agrees(read.operation, read.result, bank.answer(read.operation)[0]):
+                return None
+        return State(bank, state.ordered | {call.number}, state.guessed)
+
+    def _without(self, call: Call, state: State) -> State:
+        """Past its return, a call is in every state: it need not be remembered."""
+        return State(state.bank, state.ordered - {call.number}, state.guessed)

@@ -1,0 +1,244 @@
+"""File the answers of a part by id, and give its calls places in the log instead of times.
+
+An answer that names a log index *claims* that its id was decided there. Each claim becomes one call at that place,
+however many tries and retries made it. The reads of one index become one call, because they saw one state. What names
+no index gets the range of places that real time leaves it, and a write of unknown outcome a range without an end.
+
+So the order that the bank really had is still allowed afterwards. The places are those of `real_time`.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Final
+
+import attrs
+
+from bankd.simulator.history.calls import Call, Name, Part, rows_of
+from bankd.simulator.history.decisions import Finding
+from bankd.simulator.history.evidence import seen_since
+from bankd.simulator.history.legs.bank import transactions_of
+from bankd.simulator.history.real_time import LONG_AGO, Bounds, RealTime
+from bankd.simulator.history.records import (
+    Balance,
+    Conflict,
+    Move,
+    Moved,
+    NotFound,
+    Open,
+    Opened,
+    Operation,
+    OutcomeFound,
+    OutcomeOf,
+    Transact,
+    Transacted,
+)
+from bankd.types import ROW_ID_CONFLICT, AtLeast, Lease, Linearizable
+
+UNDECIDED: Final = -1  # in place of a log index: the answer records nothing, or does not say where
+
+
+@attrs.frozen
+class Placed:
+    """The calls of a part, with places as their times. `origins` has the real call of each, by its number.
+
+    `claims` are the numbers of those that decide ids at a known place.
+    """
+
+    part: Part
+    origins: Sequence[Call]
+    claims: frozenset[int]
+
+
+@attrs.define(eq=False)
+class Claims:
+    """What the answers of a part say about ids. It adds their places to `real_time`, which other parts share."""
+
+    part: Part
+    real_time: RealTime
+    drift_ppm_max: int = 0
+    findings: list[Finding] = attrs.field(factory=list)
+    unindexed: int = 0  # how many answers name no log index
+    # The calls that may have decided an id. Of equal ones, only the first is here.
+    _carriers: dict[Name, list[Call]] = attrs.field(factory=lambda: defaultdict(list))
+    _decided: dict[Name, tuple[int, Call]] = attrs.field(factory=dict)
+    _claimed: dict[Name, list[Call]] = attrs.field(factory=dict)  # each different answer, as a call of its own
+    _exact: list[tuple[int, Call, Call]] = attrs.field(factory=list)  # a place, the call there, and the real call
+    _loose: list[tuple[Call, Call]] = attrs.field(factory=list)  # the same without a place
+    _claims: set[Call] = attrs.field(factory=set)
+
+    def __attrs_post_init__(self) -> None:
+        carried: dict[Operation, set[Name]] = defaultdict(set)
+        for call in self.part.calls:
+            known = carried[call.operation]
+            for row, key in enumerate(_keys(call)):
+                if key not in known and not _is_conflict(call, row):
+                    known.add(key)
+                    self._carriers[key].append(call)
+        for call in self.part.returns:
+            if isinstance(call.operation, Balance | OutcomeOf):
+                self._read(call, call.operation)
+            else:
+                self._write(call)
+        for call in self.part.calls:
+            if call.result is None and not all(key in self._claimed for key in _keys(call)):
+                self._loose.append((call, call))
+
+    def placed(self, bounds: Bounds) -> Placed:
+        """`bounds` must come from `real_time` after all parts have added to it."""
+        ranged = [(place, place, call, origin) for place, call, origin in _with_reads_joined(self._exact)]
+        for call, origin in self._loose:
+            first = bounds.place_min(call.call_ns)
+            if call.return_ns is None:
+                ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))  # type: ignore[arg-type]
+            else:
+                ranged.append((first, max(first, bounds.place_max(call.return_ns)), call, origin))
+        ranged.sort(key=lambda one: one[0])
+        calls = [
+            attrs.evolve(call, number=number, call_ns=first, return_ns=last)
+            for number, (first, last, call, _) in enumerate(ranged)
+        ]
+        claims = frozenset(number for number, one in enumerate(ranged) if one[2] in self._claims)
+        return Placed(Part(calls), [origin for _, _, _, origin in ranged], claims)
+
+    # Writes
+
+    def _write(self, call: Call) -> None:
+        if call.index is not None:
+            self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
+        new: list[tuple[int, int, Call]] = []  # the row, where it was decided, the row as a call
+        for row, (key, (index, one)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
+            if index == UNDECIDED:
+                self._add(one, call)
+                continue
+            self._decide(key, index, call, self._carriers[key][0].call_ns)
+            if _differ_in_codes(one, self._carriers[key]):
+                self._add(one, call)
+                continue
+            known = self._claimed.setdefault(key, [])
+            if not any((one.operation, one.result) == (other.operation, other.result) for other in known):
+                known.append(one)
+                new.append((row, index, one))
+        self._claim(call, new)
+
+    def _claim(self, call: Call, new: Sequence[tuple[int, int, Call]]) -> None:
+        """The rows of a batch stay together, unless another call may have decided some of them."""
+        carriers = [self._carriers[key] for _, _, one in new for key in _keys(one)]
+        if len(new) > 1 and len({index for _, index, _ in new}) == 1 and all(len(ones) == 1 for ones in carriers):
+            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), carriers[0][0])]
+        else:
+            claims = [(index, one, _first_with(one, ones)) for (_, index, one), ones in zip(new, carriers, strict=True)]
+        for index, claim, origin in claims:
+            self._claims.add(claim)
+            self._exact.append((2 * index, claim, origin))
+
+    def _decide(self, key: Name, index: int, call: Call, called: int) -> None:
+        """The answer to this call says that an id, which was first sent at `called`, was decided at this index."""
+        first_index, first = self._decided.setdefault(key, (index, call))
+        if index != first_index:
+            self._find("M3", f"{key[0]} {key[1]} has two outcomes, at index {first_index} and at {index}", first, call)
+        if call.index is not None and index > call.index:
+            self._find(
+                "R1", f"{key[0]} {key[1]} was answered from index {call.index}, but decided later, at {index}", call
+            )
+        self.real_time.add(2 * index, called, call.return_ns, call.number)
+
+    def _add(self, call: Call, origin: Call) -> None:
+        """Add what claims nothing: an id conflict, or an answer that does not show where its fields decided."""
+        if call.index is not None:
+            self._exact.append((2 * call.index + isinstance(call.operation, Balance | OutcomeOf), call, origin))
+        else:
+            self.unindexed += 1
+            self._loose.append((call, origin))
+
+    # Reads
+
+    def _read(self, call: Call, operation: Balance | OutcomeOf) -> None:
+        mode, index = operation.mode, call.index
+        if index is not None:
+            if isinstance(mode, AtLeast) and index < mode.index:
+                self._find("R1", f"a state of index {index} was read where at least {mode.index} was asked for", call)
+            since = seen_since(call.call_ns, mode, self.drift_ppm_max)
+            self.real_time.add(2 * index + 1, since, call.return_ns, call.number)
+        if isinstance(operation, OutcomeOf) and isinstance(call.result, OutcomeFound):
+            # A recorded outcome never changes, so it is enough that the id is there from this index on, and not before.
+            decided = call.result.decided
+            self._decide(("transfer", operation.tx_id), decided, call, LONG_AGO)
+            self._exact.append((2 * decided - 1, attrs.evolve(call, result=NotFound()), call))
+            self._exact.append((2 * decided + 1, call, call))
+        elif index is not None or isinstance(mode, Linearizable | Lease):
+            self._add(call, call)
+        else:
+            self.unindexed += 1
+
+    def _find(self, promise: str, text: str, *calls: Call) -> None:
+        self.findings.append(Finding(promise, text, tuple([call.number for call in calls])))
+
+
+def _keys(call: Call) -> Sequence[Name]:
+    """The id of each row or transaction that a call writes."""
+    match call.operation:
+        case Open(request_id=request_id):
+            return [("opening", str(call.number)) if request_id is None else ("request", request_id)]
+        case Move(tx_ids=tx_ids):
+            return [("transfer", tx_id) for tx_id in tx_ids]
+        case Transact(tx_id=tx_id):
+            return [("transfer", tx_id)]
+    return ()
+
+
+def _is_conflict(call: Call, row: int) -> bool:
+    result = call.result
+    return isinstance(result, Conflict) or (isinstance(result, Moved) and result.statuses[row] == ROW_ID_CONFLICT)
+
+
+def _answers(call: Call) -> Iterator[tuple[int, Call]]:
+    """For each id of an answered write: the index at which it was decided, and a call of that id alone."""
+    match call.result:
+        case Moved(statuses=statuses, decided=decided):
+            for row, status in enumerate(statuses):
+                index = None if status == ROW_ID_CONFLICT else decided.get(row, call.index)
+                yield UNDECIDED if index is None else index, rows_of(call, [row])
+        case Opened(decided=int(index)) | Transacted(decided=int(index)):
+            yield index, call
+        case _:
+            yield UNDECIDED, call
+
+
+def _first_with(claim: Call, carriers: Sequence[Call]) -> Call:
+    """The first of these calls that asked for what the claim has."""
+    if len(carriers) == 1:
+        return carriers[0]
+    wanted = _units(claim.operation)[0]
+    return next(call for call in carriers if wanted in _units(call.operation))
+
+
+def _differ_in_codes(answered: Call, carriers: Sequence[Call]) -> bool:
+    """Whether its id was also sent with other codes alone.
+
+    That is a retry once the default currency has such a code (K25). Before, the two are decided differently, and no
+    answer says which of them it was.
+    """
+    if len(carriers) == 1 or isinstance(answered.operation, Open):
+        return False
+    [own] = _units(answered.operation)
+    others = [one for call in carriers for one in _units(call.operation) if one != own]
+    return _without_codes(own) in map(_without_codes, others)
+
+
+def _without_codes(unit: Operation) -> object:
+    return isinstance(unit, Transact) and (unit.tx_id, [attrs.evolve(leg, currency="") for leg in unit.legs])
+
+
+def _units(operation: Operation) -> list[Operation]:
+    return list(transactions_of(operation)) if isinstance(operation, Move | Transact) else [operation]
+
+
+def _with_reads_joined(exact: Sequence[tuple[int, Call, Call]]) -> Iterator[tuple[int, Call, Call]]:
+    for place, group in groupby(sorted(exact, key=lambda one: one[0]), key=lambda one: one[0]):
+        if place % 2 == 0:
+            yield from group
+            continue
+        (_, first, origin), *others = group
+        reads = tuple([call for _, call, _ in others])
+        yield place, attrs.evolve(first, together=reads, names=first.names.union(*[one.names for one in reads])), origin

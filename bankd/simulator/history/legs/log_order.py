@@ -1,0 +1,165 @@
+"""Search for an order of a part's calls that keeps their places in the log (`claims`).
+
+This is the search through all orders, with far less to try: only calls of one log entry are concurrent, and those that
+name no index. The witness reports it if there is no such order. The search uses the order as a proposal.
+"""
+
+from collections import Counter, deque
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Final
+
+from bankd.simulator.history.all_orders import AllOrders, State, WorkExhausted
+from bankd.simulator.history.calls import Call, Part, agrees
+from bankd.simulator.history.decisions import Finding
+from bankd.simulator.history.json_lines import operation_text, result_text
+from bankd.simulator.history.legs.bank import FullBank
+from bankd.simulator.history.legs.bounds import broken_bounds
+from bankd.simulator.history.legs.claims import Claims, Placed
+from bankd.simulator.history.real_time import Bounds, RealTime
+from bankd.simulator.history.records import Balance, Moved, Opened, OutcomeOf, Transact, Transacted
+from bankd.types import LegKind, Reason, TransferStatus
+
+WITNESS_WORK: Final = 5_000  # operations tried in some bank, and
+WORK_EACH: Final = 40  # more for each call that is put in order
+SHOWN_MAX: Final = 6  # calls in a finding
+TEXT_MAX: Final = 300  # characters of each
+
+
+class _NoOrder(Exception):
+    """There is no order from a state that all orders before it lead to."""
+
+
+class LogOrders(AllOrders):
+    """Two shortcuts follow from the places, because a claim is the only call that decides its ids."""
+
+    def __init__(self, placed: Placed, work_max: int) -> None:
+        super().__init__(placed.part, work_max, WORK_EACH)
+        self._claims = placed.claims
+        self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
+        self._certain = set(_certain_places(placed.part))
+
+    def has_right_order(self) -> bool:
+        try:
+            return super().has_right_order()
+        except _NoOrder:
+            return False
+
+    def _ways(self, number: int, state: State) -> Iterator[State]:
+        """Do not go back before an entry if every order leaves the same bank there."""
+        yield from super()._ways(number, state)
+        before, place = (self.part.returns[at].return_ns or 0 for at in (max(number - 1, 0), number))
+        if before < place and place in self._certain:
+            raise _NoOrder
+
+    def _idle_ordered(self, state: State, in_progress: Sequence[Call]) -> State:
+        """A refusal records its ids and changes nothing else. So it can come as soon as it fits."""
+        for call in in_progress:
+            if call.number in self._refusals:
+                state = self._ordered(state, call) or state
+        return super()._idle_ordered(state, [call for call in in_progress if call.number not in self._claims])
+
+
+def _is_refusal(call: Call) -> bool:
+    match call.result:
+        case Moved(statuses=statuses):
+            return TransferStatus.COMMITTED_OK not in statuses
+        case Transacted(reason=reason):
+            return reason is not Reason.OK
+    return isinstance(call.result, Opened) and not call.result.success
+
+
+def _certain_places(part: Part) -> Iterator[int]:
+    """The places of the entries before which every order leaves the same state.
+
+    There are none after a write with a range, or after an entry in which two calls configure one account.
+    """
+    in_progress_until, configured = -1, Counter[tuple[int, str]]()
+    for place, group in groupby(part.calls, key=lambda call: call.call_ns):
+        if place % 2 == 0 and place > in_progress_until:
+            yield place
+        for call in group:
+            if call.return_ns != place and not isinstance(call.operation, Balance | OutcomeOf):
+                return
+            in_progress_until = max(in_progress_until, call.return_ns or 0)
+            if isinstance(call.operation, Transact) and not _is_refusal(call):
+                own = {(place, leg.source) for leg in call.operation.legs if leg.kind in (LegKind.OPEN, LegKind.UPDATE)}
+                configured.update(own)
+                if any(configured[key] > 1 for key in own):
+                    return
+
+
+def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
+    """What is wrong in a part, and how many of its answers could not be judged."""
+    placed = claims.placed(bounds)
+    if findings := claims.findings or broken_bounds(placed):
+        return findings, claims.unindexed
+    orders = LogOrders(placed, WITNESS_WORK)
+    try:
+        return [] if orders.has_right_order() else [_finding(placed, orders.farthest)], claims.unindexed
+    except WorkExhausted:
+        left = [call for call in placed.part.returns[orders.farthest :] if call.return_ns == call.call_ns]
+        return [], claims.unindexed + sum([len(call.together) + call.rows for call in left])
+
+
+def _finding(placed: Placed, number: int) -> Finding:
+    """The calls of the place that no order passes, and first the one that did not fit."""
+    stuck = placed.part.returns[number]
+    calls = [stuck] + [
+        one for one in placed.part.related(number) if one is not stuck and one.call_ns == stuck.return_ns
+    ]
+    records = [placed.origins[call.number].number for call in calls] + [read.number for read in stuck.together]
+    calls += stuck.together
+    texts = [
+        f"{operation_text(one.operation)[:TEXT_MAX]} -> {result_text(one.result)[:TEXT_MAX]}"
+        for one in calls[:SHOWN_MAX]
+        if one.result
+    ]
+    more = f" and {len(calls) - SHOWN_MAX} more" if len(calls) > SHOWN_MAX else ""
+    where = f"at index {stuck.call_ns // 2}" if stuck.call_ns == stuck.return_ns else "at any index"
+    return Finding("R1", f"{where} this cannot be: {'; '.join(texts)}{more}", tuple(dict.fromkeys(records)))
+
+
+def proposed_order(part: Part, work_max: int) -> list[Call]:
+    """The real calls in an order that the log indexes suggest. It may be wrong or incomplete."""
+    real_time = RealTime()
+    placed = Claims(part, real_time).placed(real_time.bounds())
+    orders = LogOrders(placed, work_max)
+    try:
+        if not orders.has_right_order():
+            return []
+    except WorkExhausted:
+        return []
+    assert isinstance(orders.last.bank, FullBank)
+    origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
+    trail, writes = orders.last.bank.trail, list[Call]()
+    while trail is not None:
+        trail, operation = trail
+        writes.append(origins[id(operation)])
+    return list(_with_other_calls(part, list(dict.fromkeys(reversed(writes)))))
+
+
+def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
+    """The writes in their order. Each other answered call comes as early as real time and its answer allow."""
+    bank, known, done = part.bank(), set(writes), set[Call]()
+    returns, ready = deque(part.returns), list[Call]()
+    waiting = deque([call for call in part.calls if call.result is not None and call not in known])
+    for write in (*writes, None):
+        fitting = True
+        while fitting:
+            while returns and returns[0] in done:
+                returns.popleft()
+            while waiting and waiting[0].call_ns <= (returns[0].return_ns or 0):
+                ready.append(waiting.popleft())
+            fitting = False
+            for call in list(ready):
+                answer, after = bank.answer(call.operation)
+                if after is bank and call.result is not None and agrees(call.operation, call.result, answer):
+                    fitting = True
+                    ready.remove(call)
+                    done.add(call)
+                    yield call
+        if write is not None:
+            bank = bank.answer(write.operation)[1]
+            done.add(write)
+            yield write
