@@ -92,23 +92,21 @@ def fast_maker(cls: type[T]) -> Callable[..., T]:
     """Return a function that makes an instance of a frozen class in a third of the usual time.
 
     attrs sets each field of a frozen class with a call of its own, and a batch has thousands of results. So the fields
-    are set in an instance of a subclass that is not frozen.
+    are set in an instance of a subclass that is not frozen, which then changes its class.
     """
     fields = {field.name: attrs.field(default=field.default) for field in attrs.fields(cls)}  # type: ignore[arg-type]
+
+    def freeze(made: object) -> None:
+        made.__class__ = cls
+
+    last_step = {"__attrs_post_init__": freeze}
     methods = {
         "__slots__": (),
         "__setattr__": object.__setattr__,
         "__delattr__": object.__delattr__,  # with only one of them, Python would look both up each time
-        "__init__": vars(attrs.make_class("Fields", fields))["__init__"],
+        "__init__": vars(attrs.make_class("Fields", fields, class_body=last_step))["__init__"],
     }
-    unfrozen = type(f"_Open{cls.__name__}", (cls,), methods)
-
-    def make(*fields: Any, **named: Any) -> T:
-        made: T = unfrozen(*fields, **named)
-        made.__class__ = cls
-        return made
-
-    return make
+    return type(f"_Open{cls.__name__}", (cls,), methods | last_step)
 
 
 def _currency_json(code: str, exponent: int) -> Json:

@@ -103,7 +103,7 @@ class BankGateway:
         return self._wait(pending, partial(_opened, command, pending), answer)
 
     def _gather(self, row: AnyRow, timeout_s: float, answer: Answer) -> Forget:
-        self._client.submit_transfer(row, timeout_s)
+        self._client.submit_row(row, timeout_s)
         return self._wait(row, row.take, answer)
 
     def _forward(self, call: Call[bytes], timeout_s: float, answer: Answer) -> Forget:

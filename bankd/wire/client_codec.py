@@ -109,6 +109,12 @@ _STATUSES: Final[Mapping[int, TransferStatus]] = {
 }
 _ROW_OUTCOMES: Final = bytes([*_STATUSES, ROW_MALFORMED, ROW_ID_CONFLICT])
 _STATES: Final[Mapping[str, AccountState]] = {"": AccountState.OPEN} | {state.value: state for state in AccountState}
+_COLUMNS: Final = {  # this is faster than asking a field for its name
+    field: field.name
+    for message in (ledger_pb2.Transfer, bank_pb2.GetTransferStatusResponse)
+    for field in message.DESCRIPTOR.fields
+    if field.name in STORED
+}
 _LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
 
 
@@ -409,7 +415,7 @@ def _record(
 
 def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) -> Values:
     """Return the optional values of a row. Their fields have the names of the columns."""
-    values = {name: value for field, value in transfer.ListFields() if (name := field.name) in STORED}
+    values = {name: value for field, value in transfer.ListFields() if (name := _COLUMNS.get(field))}
     if not values:
         return NO_VALUES
     if values.get("kind") == "currency":

@@ -18,11 +18,12 @@ from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2
 from bankd.pb import ledger_pb2 as pb
 from bankd.types import AccountId, Currency, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
-from bankd.wire.protobuf import parse, to_message, to_value
+from bankd.wire.protobuf import known, parse, to_message, to_value
 
 ID_CONFLICT: Final = "ID_CONFLICT"
 
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
+_OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
 _LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
 _OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
 _TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
@@ -84,9 +85,15 @@ def transactions_request(transactions: Iterable[Transaction]) -> pb.SubmitTransa
     """Encode transactions, which must be valid."""
     request = pb.SubmitTransactionsRequest()
     for transaction in transactions:
-        message = request.transactions.add(tx_id=transaction.tx_id, **message_fields(transaction.values))
+        values = transaction.values
+        message = request.transactions.add(**message_fields(values)) if values else request.transactions.add()
+        message.tx_id, add_leg = transaction.tx_id, message.legs.add
         for leg in transaction.legs:
-            _add_leg(message, leg)
+            if leg.kind is _TRANSFER and not leg.values:  # the usual leg: this takes half the time of keywords
+                transfer = add_leg().transfer
+                transfer.source, transfer.target, transfer.amount = leg.source, leg.target, leg.amount
+            else:
+                _add_leg(message, leg)
     return request
 
 
@@ -154,10 +161,9 @@ def decode_reason(status: int, name: str) -> Reason:
 
     Raises ProtocolError if the status is not that of a recorded row.
     """
-    if not TransferStatus.UNKNOWN < status <= max(TransferStatus):
-        raise ProtocolError(f"unknown transfer status {status}")
-    reason = Reason.__members__.get(name)
-    return reason if reason is not None and reason.status == status else Reason(status)
+    of_status = known(_OF_STATUS, status, "transfer status")
+    reason = Reason.__members__.get(name) if name else None
+    return reason if reason is not None and reason.status == status else of_status
 
 
 def currency_message(currency: Currency) -> pb.Currency:

@@ -11,13 +11,15 @@ from itertools import count
 
 import attrs
 
+from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import Connection
 from bankd.client.core.connector import CloseConnection, OpenConnection
+from bankd.client.core.transactions import transaction_row
 from bankd.client.options import ClientOptions
 from bankd.client.retry import RetryPolicy
-from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.errors import Code, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import LINEARIZABLE, ClusterId, NodeId, TransferStatus
@@ -64,7 +66,13 @@ class Table:
             source, target, amount, tx_id or f"tx-{next(self._numbers)}", memo=memo, reference=reference
         )
         row.deadline = self.now + timeout_s
-        self.core.submit_transfer(row, self.now)
+        self.core.submit_row(row, self.now)
+        return row
+
+    def transaction(self, tx_id, count=2):
+        row = transaction_row([legs.transfer("a", "b", 5)] * count, tx_id, "", "", None, None)
+        row.deadline = self.now + 5.0
+        self.core.submit_row(row, self.now)
         return row
 
     def balance(self, account="a", *, timeout_s=5.0):
@@ -149,15 +157,20 @@ class Table:
 def good_answer(frame):
     if frame.method == Method.GET_BALANCE:
         return bank_pb2.GetBalanceResponse(balance=42, index=7).SerializeToString()
+    if frame.method == Method.SUBMIT_TRANSACTIONS:
+        done = [{"status": TransferStatus.COMMITTED_OK, "index": 7}] * len(tx_ids(frame))
+        return ledger_pb2.SubmitTransactionsResponse(outcomes=done).SerializeToString()
     outcomes = bytes([TransferStatus.COMMITTED_OK]) * len(tx_ids(frame))
     return ledger_pb2.SubmitTransfersResponse(index=7, time_ns=70, outcomes=outcomes).SerializeToString()
 
 
 def tx_ids(frame):
-    """The ids that a SubmitTransfers request carries."""
+    """The ids that a request with transfers or transactions carries."""
     match decode_request(frame.method, frame.body):
         case Write(command=SubmitTransfers(tx_ids=ids)):
             return [str(tx_id) for tx_id in ids]
+        case Write(command=SubmitTransactions(transactions=transactions)):
+            return [transaction.tx_id for transaction in transactions]
         case other:
             raise AssertionError(f"{other} is not a batch of transfers")
 

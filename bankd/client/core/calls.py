@@ -313,8 +313,9 @@ def _batches(
             column(int, money, "amount", [row.amount for row in rows], first_row),
         )
         optional = {
-            name: column(type(empty), _TAKE[name], name, [getattr(row, name, empty) for row in rows], first_row)
+            name: column(type(empty), _TAKE[name], name, values, first_row)
             for name, empty in _EMPTY.items()
+            if (values := list(map(getattr, rows, repeat(name), repeat(empty)))).count(empty) < len(rows)
         }
         columns = attrs.evolve(columns, optional={name: values for name, values in optional.items() if any(values)})
         _raise_if(validate_transfers(columns, first_row=first_row) or _judge_size(columns))

@@ -130,7 +130,7 @@ class ClientCore:
             raise
         return pending
 
-    def submit_transfer(self, row: AnyRow, now: float) -> None:
+    def submit_row(self, row: AnyRow, now: float) -> None:
         """Start a transfer or a transaction that may share a request with others. The caller has set `row.deadline`."""
         self._start(row, row, now)
 

@@ -5,7 +5,7 @@ from datetime import date
 from typing import Any, Final
 
 from bankd.client.core.refusals import recorded_error
-from bankd.client.results import NO_FIELDS, Account, Fields, Transfer, new_transfer
+from bankd.client.results import NO_FIELDS, Account, Fields, Transfer, fast_maker, new_transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
 from bankd.core.labels import unpack_labels
@@ -17,6 +17,7 @@ from bankd.types import AccountState, LegKind, Reason
 _AS_THEY_ARE: Final = frozenset({"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked"})
 _FLAGS: Final = frozenset({"up_to", "sweep", "force"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
+_new_account: Final = fast_maker(Account)
 
 
 def labels_of(packed: str) -> Fields:
@@ -63,16 +64,10 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     fields = fields_of(record.optional) if record.optional else {}
     if record.currency.code:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
-    transfer = new_transfer(
-        *(record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns),
-        available=record.available,
-        reversed=record.reversed,
-        reversals=record.reversals,
-        balance=balance,
-        missing=record.missing,
-        **fields,
-    )
-    return with_refusal(transfer, record.reason)
+    if record.reversed or record.reversals or record.missing:
+        fields |= {"reversed": record.reversed, "reversals": record.reversals, "missing": record.missing}
+    row = (record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns)
+    return with_refusal(new_transfer(*row, record.available, balance=balance, **fields), record.reason)
 
 
 def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
@@ -109,13 +104,7 @@ def header_of(transaction: Transaction) -> Transfer:
 
 
 def account_of(record: AccountRecord, index: int) -> Account:
-    return Account(
-        *(record.account, record.balance, record.initial_balance, record.created_index, record.created_ns, index),
-        currency=record.currency.code,
-        exponent=record.currency.exponent,
-        floor=record.floor,
-        ceiling=record.ceiling,
-        state=record.state,
-        labels=labels_of(record.labels),
-        updated_index=record.updated_index,
-    )
+    opened = (record.account, record.balance, record.initial_balance, record.created_index, record.created_ns)
+    currency = record.currency
+    settings = (record.floor, record.ceiling, record.state, labels_of(record.labels), record.updated_index)
+    return _new_account(*opened, index, False, currency.code, currency.exponent, *settings)

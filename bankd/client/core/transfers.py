@@ -9,7 +9,6 @@ from typing import ClassVar, Final, Self
 import attrs
 
 from bankd.client.core.batches import Row
-from bankd.client.core.batches import result_of as result_of
 from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call
 from bankd.client.core.records import with_refusal

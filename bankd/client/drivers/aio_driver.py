@@ -204,7 +204,7 @@ class AioDriver:
 
     async def run_row(self, row: Row[T], timeout_s: float) -> T:
         """Send one transfer or transaction together with those of other callers."""
-        self.submit_transfer(row, timeout_s)
+        self.submit_row(row, timeout_s)
         await self.wait(row)
         return result_of(row)
 
@@ -227,11 +227,11 @@ class AioDriver:
         now = self.now()
         return self._core.submit(call, now + timeout_s, now)
 
-    def submit_transfer(self, row: Row[T], timeout_s: float) -> None:
+    def submit_row(self, row: Row[T], timeout_s: float) -> None:
         """Start a transfer or a transaction that may share a request with others. `flush` sends it."""
         now = self.now()
         row.deadline = now + timeout_s
-        self._core.submit_transfer(row, now)
+        self._core.submit_row(row, now)
 
     async def wait(self, pending: Pending[T]) -> None:
         """Wait until the call is done. If cancelled, the call is forgotten, but what was sent may still take effect."""

@@ -4,7 +4,9 @@ import attrs
 import pytest
 
 from bankd.auth.roles import PERMISSION_DENIED
+from bankd.client import legs
 from bankd.client.core.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
+from bankd.client.core.transactions import GATHERED_LEGS_MAX, transaction_row
 from bankd.client.retry import RetryPolicy
 from bankd.core.replica.refusals import overloaded
 from bankd.errors import (
@@ -17,12 +19,13 @@ from bankd.errors import (
     NotAllowed,
     OutcomeUnknown,
     Overloaded,
+    ProtocolError,
     Refusal,
     Unavailable,
 )
 from bankd.pb import ledger_pb2
 from bankd.types import ROW_ID_CONFLICT, TransferStatus
-from bankd.wire.frames import SMALL_FRAME_BYTES_MAX, FrameKind
+from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind
 from bankd.wire.hello import Feature
 from tests.client.table import NO_LEADER, Table, tx_ids
 
@@ -389,3 +392,53 @@ def test_reference_needs_a_newer_node_than_a_memo():
     both, memo = table.transfer(memo="rent", reference="inv-7"), table.transfer(memo="rent")
     assert [tx_ids(frame) for frame in table.sent(connection)] == [[memo.idempotency_key]]
     assert both.error.reason == "PROGRAM_TOO_OLD"
+
+
+# Transactions
+
+
+def test_shared_request_has_a_limited_number_of_legs():
+    table = Table.of()
+    for tx_id, count in {"t": 1000, "u": 24, "v": 1}.items():
+        table.transaction(tx_id, count)
+    connection = table.greet(features=Feature.TRANSACTIONS)
+    assert [tx_ids(frame) for frame in table.sent(connection)] == [["t", "u"], ["v"]]
+
+
+def test_transactions_that_were_refused_together_are_sent_alone():
+    table = Table.of()
+    denied, allowed = table.transaction("t"), table.transaction("u")
+    connection = table.greet(features=Feature.TRANSACTIONS)
+    table.refuse(connection, *table.sent(connection), PERMISSION_DENIED)
+    first, second = table.sent(connection)
+    table.refuse(connection, first, PERMISSION_DENIED)
+    table.answer(connection, second)
+    assert (type(denied.error), allowed.result.tx_id, allowed.result.ok) == (NotAllowed, "u", True)
+
+
+def test_cancelled_transaction_is_left_out_of_the_next_try():
+    table = Table.of()
+    cancelled, _ = table.transaction("t"), table.transaction("u")
+    connection = table.greet(features=Feature.TRANSACTIONS)
+    [frame] = table.sent(connection)
+    table.core.cancel(cancelled, table.now)
+    table.refuse(connection, frame)
+    table.advance(0.1)
+    assert [tx_ids(frame) for frame in table.sent(connection)] == [["u"]]
+
+
+def test_longest_transactions_that_may_share_a_request_fit_into_it():
+    labels = {f"{key:02}": "x" * 30 for key in range(16)}
+    leg = legs.open(
+        "a" * 128, currency="C" * 12, floor=-1, ceiling=-1, state="no-credits", labels=labels, exist_ok=True
+    )
+    notes = {"memo": "m" * 256, "reference": "r" * 128, "value_date": "2026-11-30"}
+    row = transaction_row([attrs.evolve(leg, values=leg.values | notes)], "t" * 128, **notes, labels=labels)
+    assert len(row.body) * GATHERED_LEGS_MAX <= REQUEST_BYTES_MAX
+
+
+@pytest.mark.parametrize("outcome", [{"status": 2}, {"status": 2, "leg": 3}, {"status": 1, "amounts": [5]}, {}])
+def test_outcome_that_does_not_fit_its_transaction_breaks_the_protocol(outcome):
+    body = ledger_pb2.SubmitTransactionsResponse(outcomes=[outcome]).SerializeToString()
+    with pytest.raises(ProtocolError):
+        Table.of().transaction("t").lone_call().decode(body)

@@ -9,8 +9,8 @@ import trio
 import trio.testing
 
 from bankd.client import BankClient
+from bankd.client.core.batches import result_of
 from bankd.client.core.calls import get_balance, transfer_row
-from bankd.client.core.transfers import result_of
 from bankd.client.drivers.aio_driver import EARLY_READS, AioDriver
 from bankd.client.drivers.loop_adapters import SocketTransport
 from bankd.client.options import ClientOptions
@@ -44,7 +44,7 @@ class Server:
 
     def submit_invalid_transfer(self):
         """Its caller gets the answer when the others are sent."""
-        self.driver.submit_transfer(transfer_row("a", "a", 1, "invalid"), FAR_S)
+        self.driver.submit_row(transfer_row("a", "a", 1, "invalid"), FAR_S)
 
 
 @pytest.mark.parametrize("room_bytes", [0, 4])
@@ -58,7 +58,7 @@ async def test_cancelled_call_does_not_end_up_inside_another_one(server, monkeyp
         read = await ours.start_unanswered_read(server)
         await trio.testing.wait_all_tasks_blocked()
         row = transfer_row("a", "b", 1, "valid")
-        ours.driver.submit_transfer(row, FAR_S)
+        ours.driver.submit_row(row, FAR_S)
         ours.submit_invalid_transfer()
         ours.vanished = [read]
         with trio.fail_after(FAR_S / 10):
