@@ -21,6 +21,7 @@ from bankd.commandline.parser import Parser
 from bankd.core.ledger.queries import GetBalance
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
+from tests.bankctl.harness import bankctl
 from tests.bankd_page import bankd_page
 from tests.client.fake_server import FakeServer
 from tests.simulator.world.plans.test_text import EVERY_LINE
@@ -129,6 +130,16 @@ def test_python_of_the_page_on_transactions_prints_what_its_comments_say(capsys)
     said = re.findall(r"print\(.*\)  # (.*)", code)
     assert said
     assert capsys.readouterr().out.splitlines() == said
+
+
+def test_commands_of_the_page_on_transactions_succeed_one_after_the_other():
+    lines = "".join(blocks(ROOT / "docs" / "transactions.md", "sh")).splitlines()
+    with FakeServer() as server:
+        server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+        for line in lines:
+            ran = bankctl(*shlex.split(line)[1:], environ={"BANKCTL_ENDPOINTS": server.address})
+            assert (ran.exit, ran.err) == (Exit.OK, ""), line
+    assert server.bank.ledger.read(GetBalance("ann")).balance == 155_00
 
 
 def test_reference_of_bankctl_is_what_its_table_says():
