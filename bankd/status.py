@@ -118,7 +118,7 @@ class CurrencySum:
     currency: str  # its code; empty: the default currency, which has none yet
     exponent: int
     imbalance: int  # 0, or something is very wrong
-    accounts: int  # those of the system included
+    accounts: int  # without `@opening`
 
 
 @json_result

@@ -83,7 +83,7 @@ def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
         assert not page.browser.find_element(By.ID, "currencies").is_displayed()
         with cluster.client(timeout_s=GIVE_UP_S) as client:
             client.submit([legs.currency("KWD", exponent=3), legs.open("dinar", currency="KWD")])
-        page.wait("#currencies", "default 2 0.00 KWD 1 0.000")
+        page.wait("#currencies", "default 1 0.00 KWD 1 0.000")
         page.wait("#figures", "transfers 0", "sum of each currency 0")
 
         cluster.nodes[leader].kill()

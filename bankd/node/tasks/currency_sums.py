@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import SumBalances
+from bankd.core.ledger.queries import BalanceSum, SumBalances
 from bankd.node.driver.node import Node
 from bankd.status import CurrencySum
 from bankd.types import DEFAULT_CURRENCY
@@ -34,4 +34,10 @@ async def _add_up(ledger: Ledger) -> tuple[CurrencySum, ...] | None:
     job = ledger.begin_sum(SumBalances(system=True))
     while (found := job.step()) is None:
         await trio.lowlevel.checkpoint()
-    return tuple(CurrencySum(one.currency.code, one.currency.exponent, one.balance, one.accounts) for one in found.sums)
+    return tuple(map(_reported, found.sums))
+
+
+def _reported(found: BalanceSum) -> CurrencySum:
+    """`@opening` has the default currency. It is not counted, as in the node's number of accounts."""
+    currency = found.currency
+    return CurrencySum(currency.code, currency.exponent, found.balance, found.accounts - currency.is_default)

@@ -179,6 +179,7 @@ async def balances_of_two_currencies_are_wrong_and_cancel(world, leader, folder)
     async with world.client() as user:
         await user.bank.add_currency("JPY", exponent=0)
         await user.bank.create_account("yen", currency="JPY")
+        await trio.sleep(1)
         for running in world.running():
             running.replica.ledger._accounts.balances[0] -= 1
             running.replica.ledger._accounts.balances[running.replica.ledger._accounts.numbers["yen"]] += 1

@@ -133,7 +133,7 @@ async def test_errors_in_two_currencies_are_shown_although_they_cancel(world, mo
     assert shown["bank_ledger_imbalance",] == 0
     assert [shown["bank_ledger_currency_imbalance", code] for code in ("default", "JPY")] == [7, -7]
     assert json.loads((await visitor.get("/status")).body)["sums"] == [
-        {"exponent": "2", "imbalance": "7", "accounts": "3"},
+        {"exponent": "2", "imbalance": "7", "accounts": "2"},
         {"currency": "JPY", "exponent": "0", "imbalance": "-7", "accounts": "2"},
     ]
 
