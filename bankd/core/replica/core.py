@@ -165,6 +165,11 @@ class Replica:
         return versions_under(self.raft.configuration.version, self._codec.version_max)
 
     @property
+    def awaits_first_raise(self) -> bool:
+        """Whether this node leads a new cluster, whose version it will raise once all members are connected."""
+        return self.leads and not self._applier.commands_bytes and self._upgrade.is_possible
+
+    @property
     def is_new_single_node(self) -> bool:
         """Whether this node has always been the only member, and its ledger is empty.
 

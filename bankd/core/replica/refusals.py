@@ -25,6 +25,12 @@ def not_leader(leader_id: NodeId | None) -> Refusal:
     )
 
 
+def first_raise_pending() -> Refusal:
+    """For a write that needs the newest version. Clients handle it like an election that has not ended yet."""
+    message = "this new cluster takes this write once all of its members are connected (start them all)"
+    return _can_be_repeated(Code.UNAVAILABLE, "NO_LEADER", message)
+
+
 def outcome_unknown(leader_id: NodeId | None) -> Refusal:
     return Refusal(
         Code.UNKNOWN,

@@ -58,6 +58,15 @@ class Upgrade(WaitingCalls[UpgradeCall]):
             if raft.configuration.version < version:
                 self._raise_version(version)
 
+    @property
+    def is_possible(self) -> bool:
+        """Whether there is a newer version, and no member is known to run a program that does not read it."""
+        return self._raft.configuration.version < self._version_max and not self._old_members()
+
+    def _old_members(self) -> set[NodeId]:
+        wanted = self._version_max
+        return {peer for peer in self._raft.configuration.members if self._peers.get(peer, wanted) < wanted}
+
     def _advance(self) -> ClusterVersion | Refusal | None:
         """Take the next step, if there is one. Return how the raise ended; None: it is not committed yet."""
         raft = self._raft
@@ -73,7 +82,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         """Return why the version cannot be raised with the present members, or None if it can."""
         raft, wanted = self._raft, self._version_max
         others = raft.configuration.members - {raft.node_id}
-        if old := {peer for peer in others if self._peers.get(peer, wanted) < wanted}:
+        if old := self._old_members():
             return refusals.program_too_old(old, wanted)
         progress = raft.progress
         if silent := {peer for peer in others if peer not in self._peers or not progress[peer].recent_active}:

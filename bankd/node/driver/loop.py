@@ -82,6 +82,10 @@ class ReplicaLoop:
         self.turns.events.append(event)
         self._wake.set()
 
+    def wake(self) -> None:
+        """Have the loop take a turn soon, although there is no event."""
+        self._wake.set()
+
     def post_now(self, events: Sequence[Event]) -> None:
         """Post the events of one receive, and take the turn immediately if at most LONE_CALLS_MAX calls wait.
 

@@ -45,6 +45,7 @@ from bankd.wire.requests import (
     Write,
     decode_request,
 )
+from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW
 
 DEADLINE_S_DEFAULT: Final = 60.0  # for a call that names no deadline; no call gets more
 
@@ -118,6 +119,9 @@ class Session:
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
+        if refusal.reason == CLUSTER_VERSION_TOO_LOW and self._node.replica.awaits_first_raise:
+            refusal = refusals.first_raise_pending()  # a program's first write is often a transaction
+            self._node.loop.wake()
         self._refuse(call, refusal, self._follow(call)[0])
 
     def _refuse(self, call: IncomingCall, refusal: Refusal, note: Note | None) -> None:

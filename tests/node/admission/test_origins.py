@@ -7,7 +7,7 @@ from bankd.auth.roles import Rights, Role
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.ledger.queries import GetTransaction
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEWEST_VERSIONS, TRANSACTIONS_SINCE
-from bankd.errors import ProtocolError
+from bankd.errors import ProtocolError, Unavailable
 from bankd.node.admission.writes import authorize_write
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.types import LegKind, Reason
@@ -138,6 +138,18 @@ async def test_callers_are_recorded_from_the_raise_on_and_older_leaders_work_bef
     assert callers_of(world, "meanwhile") in {("",), ("admin",)}
     assert callers_of(world, "after") == ("teller",)
     assert len({node.replica.ledger.digest for node in world.running()}) == 1
+
+
+@in_world()
+async def test_first_write_of_a_new_cluster_may_be_a_transaction_and_waits_for_the_last_member(world):
+    await world.start(*NODES[:2])
+    await world.wait_leader()
+    async with world.client(*NODES[:2]) as user:
+        with pytest.raises(Unavailable, match="all of its members"):
+            await user.bank.add_currency("JPY", exponent=0, timeout_s=1)
+        await world.start(NODES[2])
+        await user.bank.add_currency("JPY", exponent=0)
+        assert len(await user.bank.list_currencies()) == 2
 
 
 def test_write_that_would_fit_no_frame_with_its_origin_is_too_large():
