@@ -13,7 +13,7 @@ from bankd.client.core.pending import Call
 from bankd.client.core.refusals import id_conflict
 from bankd.core.ledger.commands import RequestConflict, SubmitTransactions
 from bankd.core.ledger.excerpt import Names, Write, weight
-from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, ReadMode
+from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, LogIndex, ReadMode
 from bankd.wire.client_codec import encode_read_mode
 from bankd.wire.dry_run import decode_dry_response, encode_dry_request
 from bankd.wire.hello import Feature
@@ -39,7 +39,7 @@ class DryRunRequests:
         self._at_index = at_index
         self._carried: dict[str, bytes] = {}
 
-    def calls(self) -> Iterator[Call[None]]:
+    def calls(self) -> Iterator[Call[LogIndex]]:
         for steps, keep in zip(self._parts, _keys_to_keep(self._parts), strict=True):
             named = _keys(steps) & self._carried.keys() if self._carried else ()
             carried = {key: self._carried.pop(key) for key in named}
@@ -47,8 +47,8 @@ class DryRunRequests:
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
             yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=Feature.TRANSACTIONS)
 
-    def _take(self, steps: Sequence[Step], body: bytes) -> None:
-        """Take over the answer to a request. Raises ProtocolError, and then nothing has changed."""
+    def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:
+        """Take over an answer, and return its index. Raises ProtocolError, and then nothing has changed."""
         response = decode_dry_response(body, [step.call.method for step in steps])
         answers = zip(steps, response.answers, strict=True)
         self.results += [result for step, answer in answers for result in _results(step, answer)]
@@ -56,6 +56,7 @@ class DryRunRequests:
         self.is_denied |= response.is_denied
         self._carried.update(response.carried)
         self._at_index, self._mode = response.log_index, AtLeast(response.log_index)
+        return response.log_index
 
 
 def _results(step: Step, answer: bytes | RequestConflict) -> list[Any]:

@@ -4,10 +4,10 @@ and everything else goes on.
 
 import pytest
 
-from bankd.core.ledger import core
+from bankd.core.ledger import core, partial_ledger
 from bankd.core.ledger.commands import TransfersDone
 from bankd.core.ledger.filed import PageWanted, RowsWanted
-from bankd.core.ledger.queries import GetTransfer, ListTransfers, TransferFound, TransfersPage
+from bankd.core.ledger.queries import DryRun, GetTransfer, ListTransfers, TransferFound, TransfersPage
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.replica import applying, history_reads
 from bankd.core.replica.core import COMPARE_TICKS
@@ -419,3 +419,20 @@ def test_the_same_rows_are_read_once_for_several_callers(group):
     assert len(group.wanted) == 1
     group.bring()
     assert group.answers["find 0"] == group.answers["find 2"]
+
+
+def test_a_dry_run_reads_its_rows_and_then_leaves_turns_for_others_between_its_steps(group, monkeypatch):
+    monkeypatch.setattr(partial_ledger, "STEP_ROWS", 1)
+    query = DryRun([transfer(f"t{number}", "a", "b", 1) for number in range(6, 12)])
+    group.step(N1, Calls((ReadCall("dry", query, Stale(), NEVER_NS),)))
+    while not group.wanted:
+        group.carry_out(N1)
+    group.bring()
+    assert "dry" not in group.answers
+    group.write(N1, "meanwhile", transfer("t10", "b", "a", 5))
+    group.settle()
+    while "dry" not in group.answers:
+        group.carry_out(N1)
+    assert list(group.answers)[-2:] == ["meanwhile", "dry"]
+    outcomes = group.answers["dry"].answer.outcomes
+    assert [(one.outcomes, bool(one.details)) for one in outcomes] == [(b"\1", True)] * 3 + [(b"\1", False)] * 3
