@@ -50,6 +50,7 @@ from bankd.status import Newcomer
 from bankd.types import (
     BATCH_LEGS_MAX,
     BATCH_TRANSFERS_MAX,
+    DRY_RUN_KEYS_MAX,
     ID_BYTES_MAX,
     LABELS_MAX,
     LINEARIZABLE,
@@ -92,6 +93,7 @@ _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
 # The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 50 other ones.
 _LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 50) * BATCH_LEGS_MAX
+_DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the values that a dry run carries
 
 _STATUSES: Final = frozenset(int(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN)
 
@@ -285,7 +287,7 @@ def _dry_run(versions: Versions, body: bytes) -> Read | Refusal:
         assert not isinstance(write.command, Unreadable), "a write that is not refused has a command"
         return write.command
 
-    if _has_more_controls(body, _LEG_CONTROLS_MAX):
+    if _has_more_controls(body, _DRY_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     request = parse(dry_run_pb2.Request, body)
     query, mode = decode_dry_run(request, read_call), decode_read_mode(request.read)

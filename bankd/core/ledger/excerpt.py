@@ -11,7 +11,7 @@ import attrs
 
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, TransferRecord
 from bankd.core.ledger.state.settings import Bounds
-from bankd.types import OPENING_ACCOUNT, AccountId, Currency, TxId, frozen
+from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, TxId, frozen
 
 Write = CreateAccount | SubmitTransfers | SubmitTransactions
 # An account's balance, the code of its currency ("" for the default one), its bounds and its packed labels. Thousands
@@ -19,7 +19,7 @@ Write = CreateAccount | SubmitTransfers | SubmitTransactions
 AccountCopy = tuple[int, str, Bounds, str]
 Opening = tuple[str, int, int, int]  # the fields of a `filed.RecordedRequest`
 
-LEG_WEIGHT: Final = 2  # a request holds half as many legs as transfers (K16)
+LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg takes the place of so many transfers (K16)
 
 # Clients name the parts of an excerpt by keys. All but the first are followed by an id.
 CURRENCIES_KEY: Final = "currencies"

@@ -913,7 +913,7 @@ export const BalanceSumSchema: GenMessage<BalanceSum> = /*@__PURE__*/
   messageDesc(file_bankd_pb_ledger, 20);
 
 /**
- * At most 500 calls, with 8,192 transfers in all; a leg counts as two transfers. A call that is invalid, or too new for the cluster
+ * At most 500 calls, with 8,192 transfers in all; a leg counts as 8 transfers. A call that is invalid, or too new for the cluster
  * version, fails the request with the error of the real call.
  *
  * A longer run takes several requests. The node remembers nothing between them, so the client carries what they change, under the keys
