@@ -28,7 +28,10 @@ from bankd.wire.hello import COLUMN_FEATURES, features_of
 from tests.core.ledger.bank import Bank, create
 
 ROOT = Path(__file__).resolve().parents[2]
-SIMPLE_BANKS = [ROOT / "tests/core/ledger/naive_bank.py", ROOT / "bankd/simulator/world/judges/state/bank.py"]
+SIMPLE_BANKS = [
+    ROOT / "tests/core/ledger/naive_bank.py",
+    *(ROOT / f"bankd/simulator/world/judges/state/{name}.py" for name in ("bank", "books", "validity", "reads")),
+]
 GIVEN = [column for column in OPTIONAL if column.name != "reverses"]  # `reverse` fills that one in itself
 STARS = Column(99, "stars", "stars", Kind.NUMBER, 9, since=1)
 

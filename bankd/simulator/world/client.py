@@ -27,7 +27,8 @@ from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
 from bankd.simulator.world.plans.plan import Move, NetworkOdds, Operation, Request
 from bankd.simulator.world.random import PPM, Stream
-from bankd.simulator.world.requests import HistoryRecorder, encoded, resolved
+from bankd.simulator.world.recorder import HistoryRecorder
+from bankd.simulator.world.requests import encoded, origin_of, resolved, version_needed
 from bankd.types import LINEARIZABLE, LogIndex, NodeId
 
 TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
@@ -117,7 +118,15 @@ class Client:
         self._recorder.called(now_ns, self.number, number, request)
         method, body = encoded(request)
         joinable = request if self.number % 2 and self._attempts == 1 and _is_joinable(request) else None
-        call = ClientCall(method, body, self._timeout_ns, partial(self._return_answer, number), joinable=joinable)
+        call = ClientCall(
+            method,
+            body,
+            self._timeout_ns,
+            partial(self._return_answer, number),
+            origin=origin_of(request),
+            version_needed=version_needed(request),
+            joinable=joinable,
+        )
         if not self._is_lost():
             context.queue.after(self._delay_ns(), self._send_call, self._target, call)
         context.queue.after(self._timeout_ns, self._time_out, number)
@@ -182,7 +191,7 @@ class Client:
 
 def _is_joinable(request: Request) -> bool:
     if isinstance(request, Move):
-        return len(request.tx_ids) == 1
+        return len(request.tx_ids) == 1 and not request.caller
     return isinstance(request, Balance) and request.mode == LINEARIZABLE
 
 

@@ -34,7 +34,7 @@ from bankd.simulator.world.operators import VersionOperator
 from bankd.simulator.world.peers import address_of
 from bankd.simulator.world.plans.plan import Operation, Plan, Request
 from bankd.simulator.world.random import Stream
-from bankd.simulator.world.requests import HistoryRecorder
+from bankd.simulator.world.recorder import HistoryRecorder
 from bankd.simulator.world.trace import ReplicaTrace
 from bankd.types import LINEARIZABLE, AccountId, NodeId, TxId
 
@@ -113,14 +113,14 @@ class Cluster:
         queue = EventQueue()
         self.context = Context(queue, Network(plan.nodes, plan.network, plan.seed, queue))
         self.context.watchers = tuple(watcher for watcher in (trace, judges) if watcher is not None)
-        self.recorder = HistoryRecorder()
+        self.recorder = HistoryRecorder(plan)
         self._plan = plan
         self._judges = judges
         self._operator: VersionOperator | None = None  # This operator completes the upgrade.
         self.nodes = {
             name: Machine(
                 _config(plan, name),
-                CLUSTER_VERSION_NEWEST if name in plan.upgraded else CLUSTER_VERSION_FIRST,
+                plan.version_of(name),
                 plan.limits,
                 plan.traits_of(name),
                 plan.disk,
@@ -143,7 +143,7 @@ class Cluster:
             node.start()
         for client in self.clients:
             client.make_next_call()
-        if plan.members_change or plan.is_upgraded:
+        if plan.members_change or plan.is_upgraded or plan.old_version > CLUSTER_VERSION_FIRST:
             self._check_connections()
         queue.run_until(plan.safety_ns)
         self._repair()
@@ -156,7 +156,7 @@ class Cluster:
     def _repair(self) -> None:
         plan, context = self._plan, self.context
         context.network.calm()
-        is_raised = plan.raises_version or context.cluster_version > CLUSTER_VERSION_FIRST
+        is_raised = plan.raises_version or context.cluster_version > plan.old_version
         completes_upgrade = plan.is_upgraded and is_raised
         for name, node in self.nodes.items():
             if completes_upgrade and node.version_max < CLUSTER_VERSION_NEWEST:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, assert_never
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.operators import MemberOperator, VersionOperator
@@ -119,7 +119,7 @@ class Faults:
             case Upgrade():
                 node.install(CLUSTER_VERSION_NEWEST, for_ns)
             case Downgrade():
-                node.install(CLUSTER_VERSION_FIRST, for_ns)
+                node.install(self._plan.old_version, for_ns)
             case _:
                 assert_never(fault)
 

@@ -46,6 +46,7 @@ SUPERVISOR_NS: Final = 1_000_000_000  # A process that ended by itself starts ag
 HELD_MAX: Final = 1_000  # At most this many events wait for a suspended process. Further ones are lost.
 
 NOT_LISTENING: Final = Refusal(Code.UNAVAILABLE, "NOT_LISTENING", "no process listens there", retryable=True)
+TOO_OLD: Final = Refusal(Code.UNIMPLEMENTED, "TOO_OLD", "the client does not send this call there", retryable=True)
 
 Action = Callable[..., None]
 
@@ -143,6 +144,8 @@ class Machine:
     def take_call(self, call: ClientCall) -> None:
         if self.process is None:
             call.answer(NOT_LISTENING)
+        elif self.version_max < call.version_needed and not call.forwarded:
+            call.answer(TOO_OLD)
         else:
             self._enter(self.process, self.process.take_call, call)
 
@@ -307,7 +310,7 @@ class Machine:
             self._enter(self.process, self.process.change_members, add, remove, for_ns, answer)
 
     def raise_version(self, for_ns: int, answer: Callable[[Result], None]) -> None:
-        """Ask for the newest cluster version. The old program does not know this call, so it is not asked."""
+        """Ask for the newest cluster version. The first program does not know this call, so it is not asked."""
         if self.process is not None and self.version_max > CLUSTER_VERSION_FIRST:
             self._enter(self.process, self.process.raise_version, for_ns, answer)
 

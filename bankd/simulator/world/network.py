@@ -22,6 +22,7 @@ import attrs
 
 from bankd.core.replica.effects import Result
 from bankd.core.replica.events import PeerMessage
+from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Refusal
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
@@ -49,6 +50,8 @@ class ClientCall:
     # Its repr has an address, which would differ from run to run.
     answer: Callable[[Result], None] = attrs.field(repr=False)
     forwarded: bool = False
+    origin: bytes = b""  # This is the encoded Origin that the node adds when it has checked the caller's rights.
+    version_needed: int = CLUSTER_VERSION_FIRST  # The client does not send this call to a program that reads less.
     joinable: Request | None = None  # If this is set, the node may join this request with others (`bundles`).
 
 

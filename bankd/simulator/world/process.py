@@ -191,7 +191,7 @@ class Process:
             self._forward(call)
             return
         versions = self.replica.versions
-        request = decode_request(call.method, call.body, versions)
+        request = decode_request(call.method, call.body, versions, call.origin)
         deadline_ns, reply_to = self._deadline_ns(call.timeout_ns), ReplyTo(call.answer)
         match request:
             case Refusal():

@@ -152,7 +152,7 @@ WRONG = {
     # Answers
     "never asked": ("M3", "never asked", lambda c: c.show(c.leader, replies=(Reply("x", LeadershipMoved(N1, 1)),))),
     "another kind": ("M3", "answers ReadCall with", lambda c: c.answer(read(), LeadershipMoved(c.leader, c.term))),
-    "balance that never was": ("R1", "and it is Bal", lambda c: c.answer(read(), ReadDone(BalanceFound(7), c.last))),
+    "balance that never was": ("R1", "it Balance", lambda c: c.answer(read(), ReadDone(BalanceFound(7), c.last))),
     "not applied": ("R1", "having applied", lambda c: c.answer(read(), ReadDone(BalanceFound(80), c.last + 1))),
     "too old": ("R1", "with an age of 9 ms", lambda c: c.answer(
         read(Bounded(5)), ReadDone(BalanceFound(80), c.last, 9))),

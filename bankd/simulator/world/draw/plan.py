@@ -22,12 +22,14 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.world.clocks import MS, US, S
 from bankd.simulator.world.draw.absences import draw_absences
 from bankd.simulator.world.draw.calls import draw_operations
 from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
 from bankd.simulator.world.draw.faults import draw_faults
 from bankd.simulator.world.draw.membership import draw_changes, draw_joining
+from bankd.simulator.world.draw.transactions import draw_transactions, fewer_faults, has_transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_upgrade, with_memos
 from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
 from bankd.simulator.world.random import PPM, Stream
@@ -37,6 +39,7 @@ SAFETY_NS: Final = 60 * S
 
 NODES: Final = (3, 3, 3, 4, 5, 5, 6, 7)
 HEARTBEATS_NS: Final = (20 * MS, 50 * MS, 100 * MS, 100 * MS, 100 * MS, 300 * MS)
+SHORT_HEARTBEATS_NS: Final = (20 * MS, 50 * MS)  # With these, a run with transactions is seldom without a leader.
 HEARTBEATS_PER_TIMEOUT: Final = (3, 5, 10, 10, 20)
 SEGMENTS_BYTES: Final = (4 << 10, 16 << 10, 64 << 10, 64 << 10, 1 << 20)
 WAITING_CALLS_MAX: Final = (1, 4, 30, 1_000, 1_000, 1_000, 10_000)
@@ -88,7 +91,9 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     stream = Stream(seed, "swarm")
     drawn_count = stream.pick(NODES)
     nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
-    product, snapshots = draw_product(stream), Stream(seed, "swarm snapshots")
+    transacts = has_transactions(seed)
+    product = draw_product(stream, SHORT_HEARTBEATS_NS if transacts else HEARTBEATS_NS)
+    snapshots = Stream(seed, "swarm snapshots")
     takes_snapshots = snapshots.chance(SNAPSHOTS_PPM)
     has_absences = takes_snapshots and snapshots.chance(ABSENCES_PPM)
     if takes_snapshots:
@@ -108,17 +113,18 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
             damage = draw_lost_disk(members, founders, safety_ns)
         changes = draw_changes(members, founders, joining, damage.faults, product, safety_ns)
     leaving = () if damage.faults else stays_down
-    others = draw_faults(Stream(seed, "swarm faults"), nodes, leaving, product, safety_ns) + changes
-    clients, operations = draw_operations(
-        Stream(seed, "swarm calls"), safety_ns, damage.among(others), count_max=TIGHT_OPERATIONS_MAX if tight else None
-    )
+    others = draw_faults(Stream(seed, "swarm faults"), nodes, leaving, product, safety_ns)
+    others = (fewer_faults(Stream(seed, "fewer faults"), others) if transacts else others) + changes
+    calls, count_max = Stream(seed, "swarm calls"), TIGHT_OPERATIONS_MAX if tight else None
+    draw_calls = draw_transactions if transacts else draw_operations
+    clients, operations = draw_calls(calls, safety_ns, damage.among(others), count_max)
     if has_absences:
         others += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
     upgraded, upgrades = frozenset[NodeId](), Stream(seed, "swarm upgrades")
     if seed >= FIRST_SEED and upgrades.chance(UPGRADES_PPM):
         upgraded, replaced = draw_upgrade(upgrades, nodes, safety_ns)
         others += replaced
-        operations = tuple(with_memos(upgrades, operations))
+        operations = operations if transacts else tuple(with_memos(upgrades, operations))
     elif seed >= FIRST_SEED:
         upgraded = frozenset(nodes)
     limits, history = draw_limits(stream, tight=tight), Stream(seed, "swarm history")
@@ -142,11 +148,12 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         stays_down=frozenset(stays_down),
         joining=frozenset(joining),
         upgraded=upgraded,
+        old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
 
 
-def draw_product(stream: Stream) -> ProductOptions:
-    heartbeat_ns = stream.pick(HEARTBEATS_NS)
+def draw_product(stream: Stream, heartbeats_ns: Sequence[int]) -> ProductOptions:
+    heartbeat_ns = stream.pick(heartbeats_ns)
     return ProductOptions(
         heartbeat_ns=heartbeat_ns,
         election_timeout_ns=heartbeat_ns * stream.pick(HEARTBEATS_PER_TIMEOUT),

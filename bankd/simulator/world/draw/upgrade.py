@@ -11,7 +11,7 @@ In each kind, nodes may go back to the old program, alone or together. If they d
 part until they have the new program again.
 
 Clients send some transfers with a memo, which the first cluster version does not record. Some of these transfers also
-have a reference, or reverse an earlier transfer.
+have a reference, or reverse an earlier transfer. Runs with transactions have calls of their own (`transactions.py`).
 
 Seeds below `FIRST_SEED` draw no upgrades, because tests and reports refer to their runs.
 """

@@ -11,6 +11,8 @@ of waiting calls, in the order of their arrival. It then checks these rules:
 
 B1: an entry does not exceed the size limit, unless it holds a single call.
 
+K1, K2, K23 to K33: a call with transactions is refused as invalid only if one of them is.
+
 What the clients received is judged by the history checkers at the end of the run (`bankd/simulator/history`).
 """
 
@@ -19,7 +21,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import AccountCreated, TransfersDone
+from bankd.core.ledger.commands import AccountCreated, Outcome, TransactionsDone, TransfersDone
+from bankd.core.ledger.queries import SumsFound
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
@@ -27,11 +30,13 @@ from bankd.errors import Code, Refusal
 from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.judges.consensus.commits import Commits
 from bankd.simulator.world.judges.consensus.elections import Elections
-from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
+from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
+from bankd.simulator.world.judges.state.reads import BankAt
 from bankd.simulator.world.judges.state.states import States
+from bankd.simulator.world.judges.state.validity import broken_rule
 from bankd.simulator.world.judges.waiting_calls import WaitingCall, WaitingCalls
-from bankd.simulator.world.plans.plan import Plan
+from bankd.simulator.world.plans.plan import Plan, Request, Submit
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport
 from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, TimeNs
 from bankd.wire.entries import encode_batch_head
@@ -52,9 +57,14 @@ class Answers:
     _states: States
     known_index: LogIndex = LogIndex(0)  # the highest index that any client knows
 
-    def client_answered(self, result: Result | None) -> None:
+    def client_answered(self, request: Request, result: Result | None) -> None:
+        is_invalid = isinstance(result, Refusal) and result.code is Code.INVALID_ARGUMENT
+        if is_invalid and isinstance(request, Submit) and not any(map(broken_rule, request.transactions)):
+            raise Violation("K23", f"valid transactions are refused with {result}: {request}")
         if isinstance(result, TransfersDone | AccountCreated | ReadDone):
             self.known_index = max(self.known_index, result.index)
+        elif isinstance(result, TransactionsDone):
+            self.known_index = max(self.known_index, *(outcome.index for outcome in result.outcomes))
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """A leader proposed these entries. Find the calls in them."""
@@ -125,17 +135,16 @@ class Answers:
         if index > node.applied_index or not self._cluster.chain.has(index, waiting.term):
             return "S1", f"answers a write whose entry {index}@{waiting.term} is not applied: {result}"
         expected = self._bank.outcomes[index][waiting.place]
-        if result != expected:
+        if not _is_same(result, expected):
             return "M3", f"answers command {waiting.place} of entry {index} with {result}, and it is {expected}"
         return None
 
     def _check_read(self, node: NodeRecord, waiting: WaitingCall, call: ReadCall, result: ReadDone) -> Wrong:
-        index = result.index
+        index = result.answer.index if isinstance(result.answer, SumsFound) else result.index  # a sum takes a while
         if index > node.applied_index:
             return "R1", f"answers as of {index}, having applied {node.applied_index}"
-        expected = self._bank.answer(call.query, index)
-        if expected is not None and result.answer != expected:
-            return "R1", f"answers {call.query} as of {index} with {result.answer}, and it is {expected}"
+        if mistake := BankAt(self._bank, index).mistake(call.query, result.answer):
+            return "R1", f"answers {call.query} as of {index} with {mistake}"
         match call.mode:
             case Linearizable() if index < waiting.known_index:
                 return "R1", f"answers as of {index}, and {waiting.known_index} was known to a client when it was asked"
@@ -180,3 +189,18 @@ class Answers:
         if report.index > node.applied_index or report.digest != self._states.digests[report.index]:
             return "S3", f"reports a digest for {report.index} that the state never had"
         return None
+
+
+def _is_same(found: Result, expected: Outcome) -> bool:
+    """Whether an answer is the expected outcome. It may also have currencies that later commands added."""
+    if isinstance(found, TransfersDone | TransactionsDone) and isinstance(expected, type(found)):
+        return set(found.currencies) >= set(expected.currencies) and _decided(found) == _decided(expected)
+    return found == expected
+
+
+def _decided(done: TransfersDone | TransactionsDone) -> object:
+    """Return an outcome without its currencies. No rule says in which order a conflict names its fields."""
+    if isinstance(done, TransactionsDone):
+        return [attrs.evolve(one, differs=tuple(sorted(one.differs))) for one in done.outcomes]
+    details = {row: attrs.evolve(one, differs=tuple(sorted(one.differs))) for row, one in done.details.items()}
+    return done.index, done.time_ns, done.outcomes, details

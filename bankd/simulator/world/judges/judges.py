@@ -228,7 +228,7 @@ class Judges:
 
     def answered(self, now_ns: int, client: int, operation: int, result: Result | None) -> None:
         """A client's call has ended. `result` is None if its outcome is unknown."""
-        self._answers.client_answered(result)
+        self._answers.client_answered(self._progress.calls[client, operation], result)
         self._progress.answered(client, operation, result)
 
     # Faults and the end

@@ -15,9 +15,9 @@ from typing import Final
 
 from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
-from bankd.simulator.history.records import Balance, Open, OutcomeOf
+from bankd.simulator.history.records import Open
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.plans.plan import Move, OlderCopy, Plan, Request, Rot, Wipe
+from bankd.simulator.world.plans.plan import Move, OlderCopy, Plan, Request, Rot, Submit, Wipe
 from bankd.types import LINEARIZABLE, NodeId
 
 NEVER_NS: Final = 2**63
@@ -35,7 +35,7 @@ class Progress:
         self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns
         self._need_snapshots = frozenset[NodeId]()  # the nodes that needed one at the time of the repair
         self._is_repaired = False
-        self._calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
+        self.calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
         self._has_written = self._has_read = False  # since the repair; only linearizable reads count
         self._reads_wanted = False
         self.due_ns = NEVER_NS  # the deadline for a write, at which `check` is called
@@ -44,23 +44,23 @@ class Progress:
         self._is_repaired = True
         self._need_snapshots = self._without_log()
         self._has_written = self._has_read = False
-        if any(isinstance(request, Open | Move) for request in self._calls.values()):
+        if any(isinstance(request, Open | Move | Submit) for request in self.calls.values()):
             self.due_ns = self._cluster.now_ns + self._limit_ns
 
     def called(self, client: int, operation: int, request: Request) -> None:
-        self._calls[client, operation] = request
+        self.calls[client, operation] = request
         if not self._is_repaired:
             return
-        if isinstance(request, Balance | OutcomeOf):
+        if not isinstance(request, Open | Move | Submit):
             self._reads_wanted |= request.mode == LINEARIZABLE
         elif self.due_ns == NEVER_NS and not self._has_written:
             self.due_ns = self._cluster.now_ns + self._limit_ns
 
     def answered(self, client: int, operation: int, result: Result | None) -> None:
-        request = self._calls.pop((client, operation))
+        request = self.calls.pop((client, operation))
         if result is None or isinstance(result, Refusal):
             return
-        if isinstance(request, Open | Move):
+        if isinstance(request, Open | Move | Submit):
             self._has_written = True
         else:
             self._has_read |= request.mode == LINEARIZABLE

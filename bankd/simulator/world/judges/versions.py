@@ -1,12 +1,12 @@
 """S5: the cluster version never decreases, and is raised only when every member reads it (`core.versions`).
 
 - A leader writes each entry under the version of the newest configuration in its log. If it runs the old program, it
-  writes the first version. It puts no later field, such as a memo, into an entry of an older version,
+  writes at most that program's version. It puts no later field, such as a memo, into an entry of an older version,
   because all nodes would ignore it.
 - A leader raises the version only if it knows from its connections that every other member reads the new one. All its
   other configurations keep the version.
 - A node does not connect to a peer whose program cannot read the version that the node knows to be committed.
-- A snapshot has the version of its index. A snapshot of an old program has the first version.
+- A snapshot has the version of its index. A snapshot of an old program has at most that program's version.
 
 K14: a program stops at an entry exactly if it cannot read that entry's version. This must never happen to a node that
 has always run the old program, because then the version must not have been raised.
@@ -14,14 +14,15 @@ has always run the old program, because then the version must not have been rais
 
 from collections.abc import Collection, Sequence
 
-from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica.core import Replica
 from bankd.core.replica.events import Event, PeerConnected, PeerUnreachable
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, later_fields
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.errors import UnknownEntryVersion
 from bankd.simulator.world.judges.log_records import configuration_in
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
+from bankd.simulator.world.judges.state.bank import COLUMNS_SINCE, TRANSACTIONS_SINCE
 from bankd.simulator.world.plans.plan import Downgrade, Fault, Plan, Upgrade
 from bankd.types import LogIndex, NodeId, TimeNs
 from bankd.wire.entries import decode_batch, encode_batch_head
@@ -36,20 +37,21 @@ class Versions:
         self._written = CLUSTER_VERSION_FIRST  # the highest version of any entry with commands
         self._has_been_new = set(plan.upgraded)
         self._reported: dict[NodeId, dict[NodeId, int]] = {}  # by node: the version that each connected peer reads
-        for node in plan.upgraded:
-            cluster.nodes[node].version_max = CLUSTER_VERSION_NEWEST
+        self._old_version = plan.old_version
+        for node in plan.nodes:
+            cluster.nodes[node].version_max = plan.version_of(node)
 
     # Programs
 
     def fault_began(self, fault: Fault) -> None:
         if isinstance(fault, Upgrade | Downgrade):
             is_new = isinstance(fault, Upgrade)
-            self._cluster.nodes[fault.node].version_max = CLUSTER_VERSION_NEWEST if is_new else CLUSTER_VERSION_FIRST
+            self._cluster.nodes[fault.node].version_max = CLUSTER_VERSION_NEWEST if is_new else self._old_version
 
     def process_started(self, node: NodeRecord, replica: Replica) -> None:
         node.version_max = replica.versions.newest
         self._reported[node.name] = {}
-        if node.version_max > CLUSTER_VERSION_FIRST:
+        if node.version_max > self._old_version:
             self._has_been_new.add(node.name)
 
     def process_ended(self, node: NodeRecord, why: str) -> None:
@@ -63,7 +65,7 @@ class Versions:
     # Turns
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
-        """A node that runs the new program stepped these events."""
+        """A node whose program knows cluster versions stepped these events."""
         reported = self._reported[node.name]
         for event in events:
             if type(event) is PeerUnreachable:
@@ -115,8 +117,8 @@ class Versions:
                 text = f"writes entry {entry.index} under cluster version {written}, which is {version} there"
                 raise node.violation("S5", text)
             self._written = max(self._written, written)
-            if later_fields(written) and written < node.version_max and _has_texts(entry):
-                raise node.violation("K19", f"writes entry {entry.index} with a memo that all nodes will ignore")
+            if written < node.version_max and written < _version_needed(entry) <= node.version_max:
+                raise node.violation("K19", f"writes entry {entry.index} with a field that all nodes will ignore")
 
     # The end
 
@@ -133,8 +135,13 @@ class Versions:
             )
 
 
-def _has_texts(entry: Entry) -> bool:
-    """Whether this entry holds optional texts when it is decoded as the newest version, whatever version it names."""
+def _version_needed(entry: Entry) -> int:
+    """Return the first cluster version that has all fields in this entry, whatever version it names."""
     newest = encode_batch_head(TimeNs(0), CLUSTER_VERSION_NEWEST) + entry.body[HEAD_BYTES:]
-    commands = [command for command in decode_batch(newest).commands if isinstance(command, SubmitTransfers)]
-    return any(command.optional for command in commands)
+    needed = [CLUSTER_VERSION_FIRST]
+    for command in decode_batch(newest).commands:
+        if isinstance(command, SubmitTransfers):
+            needed += [COLUMNS_SINCE[name] for name in command.optional]
+        elif isinstance(command, SubmitTransactions):
+            needed.append(TRANSACTIONS_SINCE)
+    return max(needed)

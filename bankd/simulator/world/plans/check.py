@@ -9,18 +9,20 @@ from typing import Final
 
 import attrs
 
+from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Open
 from bankd.simulator.world.clocks import DAY_NS
-from bankd.simulator.world.plans.plan import DISK_OPERATIONS, FailingDisk, LinkFault, Move, OlderCopy, Plan
+from bankd.simulator.world.plans.plan import DISK_OPERATIONS, Ask, FailingDisk, LinkFault, Move, OlderCopy, Plan, Submit
 from bankd.simulator.world.plans.text import PlanInvalid, word_of
 from bankd.simulator.world.random import PPM
-from bankd.types import BALANCE_MAX, BALANCE_MIN
+from bankd.types import BALANCE_MAX, BALANCE_MIN, LegKind
 
 NODES_MAX: Final = 9
 CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
+OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE - 1)
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
     "segment_bytes": (4 << 10, 1 << 30),
@@ -42,6 +44,8 @@ def _broken_rules(plan: Plan) -> Iterator[str]:
     yield from _nodes(plan)
     if not 0 <= plan.clients <= CLIENTS_MAX:
         yield f"clients: 0 to {CLIENTS_MAX}, not {plan.clients}"
+    if plan.old_version not in OLD_VERSIONS:
+        yield f"old-version: {' or '.join(map(str, OLD_VERSIONS))}, as released, not {plan.old_version}"
     if not 0 < plan.safety_ns <= DAY_NS:
         yield "safety: longer than 0s, and a day at most"
     for kind in ("product", "limits", "network", "disk"):
@@ -111,3 +115,19 @@ def _operations(plan: Plan) -> Iterator[str]:
                 yield f"{name}: an amount that is no 64-bit number"
             case Open(balance=balance) if not BALANCE_MIN <= balance <= BALANCE_MAX:
                 yield f"{name}: a balance that is no 64-bit number"
+            case Submit() as submit:
+                yield from (f"{name}: {broken}" for broken in _transactions(submit))
+            case Ask(values={"kinds": kinds}) if not set(kinds.split(",")) <= set(LegKind):
+                yield f"{name}: kinds of rows with commas between them ({', '.join(LegKind)}), not {kinds!r}"
+
+
+def _transactions(submit: Submit) -> Iterator[str]:
+    """Yield what no request can say. A transaction that can be sent may be invalid, because nodes must refuse it."""
+    if not submit.transactions:
+        yield "a submit of no transactions"
+    for leg in (leg for transaction in submit.transactions for leg in transaction.legs):
+        numbers = [leg.amount, *(value for value in leg.values.values() if isinstance(value, int))]
+        if not all(BALANCE_MIN <= number <= BALANCE_MAX for number in numbers):
+            yield "an amount or a bound that is no 64-bit number"
+        if not 0 <= leg.values.get("exponent", 0) < 2**32:
+            yield "an exponent that is no unsigned 32-bit number"

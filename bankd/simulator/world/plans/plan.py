@@ -10,11 +10,13 @@ two nodes.
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
+from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale, TxId
 
@@ -251,7 +253,7 @@ def _unless_empty(texts: tuple[str, ...]) -> tuple[str, ...]:
 
 @attrs.frozen
 class Move:
-    """A batch of transfers with their texts, which histories do not record.
+    """A batch of transfers with their texts.
 
     A column of texts is empty if no row has such a text. Otherwise it has "" for each row without one.
     """
@@ -263,6 +265,36 @@ class Move:
     memos: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     references: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
     reverses: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
+    currencies: tuple[str, ...] = attrs.field(default=(), converter=_unless_empty)
+    caller: str = ""  # The node has authenticated the client under this name.
+
+    @property
+    def texts(self) -> dict[str, tuple[str, ...]]:
+        """The columns of texts, by the name of one value."""
+        return {
+            "memo": self.memos,
+            "reference": self.references,
+            "reverses": self.reverses,
+            "currency": self.currencies,
+        }
+
+
+@attrs.frozen
+class Submit:
+    """Transactions, and what the node adds to them: the caller's name, and the accounts that it does not manage."""
+
+    transactions: tuple[Transaction, ...] = attrs.field(hash=False)
+    caller: str = ""
+    unforced: frozenset[AccountId] = frozenset()
+
+
+@attrs.frozen
+class Ask:
+    """A read that histories do not record. `transaction_text.QUESTIONS` has the values that each `question` takes."""
+
+    question: str
+    mode: ReadMode
+    values: Mapping[str, Any] = attrs.field(factory=dict, hash=False)
 
 
 # These are the read modes, by their words in a plan. "at_least" asks for the highest index that the client knows.
@@ -274,7 +306,7 @@ READ_MODES: Final[Mapping[str, ReadMode]] = {
     "at_least": AtLeast(LogIndex(0)),
 }
 
-Request = Open | Move | Balance | OutcomeOf
+Request = Open | Move | Submit | Balance | OutcomeOf | Ask
 
 
 @attrs.frozen
@@ -293,8 +325,8 @@ class Plan:
     Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress (V1).
 
     `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run
-    the new program from the beginning, the others the old one, which reads only the first cluster version
-    (`core.versions`).
+    the new program from the beginning, the others the old one, which reads the cluster versions up to
+    `old_version` (`core.versions`).
     """
 
     seed: int
@@ -311,6 +343,11 @@ class Plan:
     stays_down: frozenset[NodeId] = frozenset()  # This minority is not repaired.
     joining: frozenset[NodeId] = frozenset()
     upgraded: frozenset[NodeId] = frozenset()
+    old_version: int = CLUSTER_VERSION_FIRST
+
+    def version_of(self, node: NodeId) -> int:
+        """Return the newest cluster version that a node reads at the beginning."""
+        return CLUSTER_VERSION_NEWEST if node in self.upgraded else self.old_version
 
     def traits_of(self, node: NodeId) -> NodeTraits:
         return self.traits[self.nodes.index(node)] if self.traits else NodeTraits()

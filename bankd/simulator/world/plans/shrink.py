@@ -15,8 +15,9 @@ from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
-from bankd.simulator.world.plans.plan import Link, Move, Plan, ProductOptions
-from bankd.types import NodeId
+from bankd.core.ledger.commands import Transaction
+from bankd.simulator.world.plans.plan import Link, Move, Plan, ProductOptions, Submit
+from bankd.types import LegKind, NodeId
 
 T = TypeVar("T")
 P = TypeVar("P", bound=Hashable)  # This is the plan of a cluster of replicas, or of a gossip cluster.
@@ -169,12 +170,14 @@ def simpler_items(name: str, search: Shrinking[P]) -> None:
 
 
 def simpler(item: Any) -> Iterator[Any]:
-    """Yield variants of a fault or a call that have fewer links or rows, last less long, or lack one option."""
+    """Yield variants of a fault or a call that have fewer links, rows or legs, last less long, or lack one option."""
     left: list[Any]
     for field in attrs.fields(type(item)):
         match field.name, getattr(item, field.name):
             case _, Move() as move:
                 left = [rows_of(move, rows) for rows in parts(range(len(move.tx_ids)))]
+            case _, Submit() as submit:
+                left = list(simpler_submits(submit))
             case _, tuple() as values:
                 left = list(parts(values))
             case "for_ns", int() as ns if ns > SHORTEST_NS:
@@ -187,8 +190,32 @@ def simpler(item: Any) -> Iterator[Any]:
 
 
 def rows_of(move: Move, rows: Sequence[int]) -> Move:
-    columns = attrs.astuple(move, recurse=False)
-    return Move(*(tuple(column[row] for row in rows) if column else () for column in columns))
+    columns = {name: column for name, column in attrs.asdict(move, recurse=False).items() if isinstance(column, tuple)}
+    kept: dict[str, Any] = {name: tuple(column[row] for row in rows) for name, column in columns.items() if column}
+    return attrs.evolve(move, **kept)
+
+
+def simpler_submits(submit: Submit) -> Iterator[Submit]:
+    """Yield calls with fewer transactions, without a caller, or with one transaction that is simpler."""
+    transactions = submit.transactions
+    yield from (attrs.evolve(submit, transactions=fewer) for fewer in parts(transactions))
+    if submit.caller or submit.unforced:
+        yield Submit(transactions)
+    for place, transaction in enumerate(transactions):
+        for one in simpler_transactions(transaction):
+            yield attrs.evolve(submit, transactions=(*transactions[:place], one, *transactions[place + 1 :]))
+
+
+def simpler_transactions(transaction: Transaction) -> Iterator[Transaction]:
+    """Yield transactions with fewer legs, without their own values, or with a leg that lacks one value."""
+    legs = transaction.legs
+    yield from (attrs.evolve(transaction, legs=fewer) for fewer in parts(legs))
+    if transaction.values:
+        yield Transaction(transaction.tx_id, legs)
+    for place, leg in enumerate(legs):
+        for name in leg.values if leg.kind is not LegKind.CURRENCY else ():
+            one = attrs.evolve(leg, values={other: value for other, value in leg.values.items() if other != name})
+            yield attrs.evolve(transaction, legs=(*legs[:place], one, *legs[place + 1 :]))
 
 
 def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:

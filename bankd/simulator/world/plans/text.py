@@ -14,7 +14,8 @@
 
 `#` begins a comment. Faults and calls are written in the order of their times; lines of one kind keep the order of the
 plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the
-same run when a default changes. What a text leaves out has its default.
+same run when a default changes. Only `old-version` is left out if it is the first one. What a text leaves out has its
+default.
 
 The word of a fault and its fields follow from its class (`words`), so a new fault needs nothing here. Plans of gossip
 clusters are written in the same way (`gossip/plan.py`).
@@ -33,6 +34,7 @@ from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.simulator.world.plans import plan as plans
 from bankd.simulator.world.plans import words
 from bankd.simulator.world.plans.plan import READ_MODES, Link, NodeTraits, Operation, Plan, Request
+from bankd.simulator.world.plans.transaction_text import QUESTIONS, read_submit, read_values, submit_words, value_words
 from bankd.simulator.world.plans.words import WordInvalid, one_of
 from bankd.types import AccountId, NodeId, ReadMode, TxId
 
@@ -50,12 +52,15 @@ class PlanInvalid(NodeError):
 RELEASED_WORDS: Final = {"leadership-transfer": "hand-over", "role-change": "change", "broken-links": "broken"}
 CALLS: Final = {
     "open": "ACCOUNT BALANCE [REQUEST-ID]",
-    "move": "TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID], and so on for each row",
+    "move": "[caller=NAME] TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID] [currency=CODE], "
+    "and so on for each row",
+    "submit": "[caller=NAME] [unforced=ACCOUNT] tx TX-ID LEG ..., and so on for each transaction",
     "balance": "ACCOUNT KIND",
     "outcome": "TX-ID KIND",
+    "ask": f"{'|'.join(QUESTIONS)} KIND [NAME=VALUE ...]",
 }
 ROW_WORDS: Final = 4  # A transfer without texts has this many words.
-TEXTS: Final = ("memo", "reference", "reverses")
+TEXTS: Final = ("memo", "reference", "reverses", "currency")
 
 
 def word_of(fault: type[object]) -> str:
@@ -87,6 +92,8 @@ class PlanFormat(Generic[P]):
 
     def _line(self, word: str, value: object) -> str:
         match value:
+            case int() if value == self.fields[self.lines[word]].default and word == "old-version":
+                return ""
             case int():
                 return f"{word} {words.number(self.lines[word], value)}"
             case tuple() | frozenset():
@@ -229,12 +236,14 @@ def request_words(request: Request) -> list[str]:
             named = [words.name(request_id)] if request_id is not None else []
             return ["open", words.name(account), str(balance), *named]
         case plans.Move():
-            texts = [
-                column or ("",) * len(request.tx_ids)
-                for column in (request.memos, request.references, request.reverses)
-            ]
+            texts = [request.texts[name] or ("",) * len(request.tx_ids) for name in TEXTS]
             rows = zip(request.tx_ids, request.sources, request.targets, request.amounts, *texts, strict=True)
-            return ["move", *(word for row in rows for word in _row_words(*row))]
+            caller = [f"caller={words.name(request.caller)}"] if request.caller else []
+            return ["move", *caller, *(word for row in rows for word in _row_words(*row))]
+        case plans.Submit():
+            return ["submit", *submit_words(request)]
+        case plans.Ask(question, mode, values):
+            return ["ask", question, _mode_word(mode), *value_words(values)]
         case Balance(account, mode):
             return ["balance", words.name(account), _mode_word(mode)]
         case OutcomeOf(tx_id, mode):
@@ -251,15 +260,14 @@ def read_request(kind: str, rest: Sequence[str]) -> Request:
         case "open", [account, balance, *named] if len(named) <= 1:
             request_id = TxId(words.read_name(named[0])) if named else None
             return Open(AccountId(words.read_name(account)), words.read_count(balance), request_id)
+        case "move", [first, *others] if first.startswith("caller=") and (rows := _rows(others)) is not None:
+            return _move(rows, words.read_name(first.removeprefix("caller=")))
         case "move", _ if (rows := _rows(rest)) is not None:
-            given = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
-            return plans.Move(
-                tuple(TxId(words.read_name(row[0])) for row in rows),
-                tuple(AccountId(words.read_name(row[1])) for row in rows),
-                tuple(AccountId(words.read_name(row[2])) for row in rows),
-                tuple(words.read_count(row[3]) for row in rows),
-                *(tuple(words.read_name(texts.get(name, "")) for texts in given) for name in TEXTS),
-            )
+            return _move(rows)
+        case "submit", [_, *_]:
+            return read_submit(rest)
+        case "ask", [question, mode, *values] if question in QUESTIONS:
+            return plans.Ask(question, _read_mode(mode), read_values(question, values, QUESTIONS[question]))
         case "balance", [account, mode]:
             return Balance(AccountId(words.read_name(account)), _read_mode(mode))
         case "outcome", [tx_id, mode]:
@@ -267,6 +275,24 @@ def read_request(kind: str, rest: Sequence[str]) -> Request:
     if kind not in CALLS:
         raise WordInvalid(f"a client makes no call {kind!r}{one_of(CALLS)}")
     raise WordInvalid(f"the words of the call are: {kind} {CALLS[kind]}")
+
+
+def _move(rows: Sequence[Sequence[str]], caller: str = "") -> plans.Move:
+    given = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
+    memos, references, reverses, currencies = (
+        tuple(words.read_name(texts.get(name, "")) for texts in given) for name in TEXTS
+    )
+    return plans.Move(
+        tuple(TxId(words.read_name(row[0])) for row in rows),
+        tuple(AccountId(words.read_name(row[1])) for row in rows),
+        tuple(AccountId(words.read_name(row[2])) for row in rows),
+        tuple(words.read_count(row[3]) for row in rows),
+        memos,
+        references,
+        reverses,
+        currencies,
+        caller,
+    )
 
 
 def _rows(rest: Sequence[str]) -> list[list[str]] | None:
@@ -304,6 +330,7 @@ FORMAT: Final = PlanFormat(
         "nodes": "nodes",
         "joining": "joining",
         "upgraded": "upgraded",
+        "old-version": "old_version",
         "clients": "clients",
         "safety": "safety_ns",
         "product": "product",

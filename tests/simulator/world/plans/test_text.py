@@ -7,10 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from bankd.core.labels import pack_labels
+from bankd.core.ledger.commands import Leg, Transaction
 from bankd.simulator.world.plans import plan as plans
 from bankd.simulator.world.plans import words
 from bankd.simulator.world.plans.plan import (
     READ_MODES,
+    Ask,
     Balance,
     Crash,
     Fault,
@@ -22,15 +25,18 @@ from bankd.simulator.world.plans.plan import (
     OutcomeOf,
     Partition,
     Plan,
+    Submit,
 )
 from bankd.simulator.world.plans.text import PlanInvalid, dumps, loads
-from bankd.types import AccountId, NodeId, TxId
+from bankd.types import AccountId, LegKind, NodeId, TxId
+from tests.core.ledger.legs import check, currency, open_, pay, transaction, update
 
 EVERY_LINE = """\
 seed 42
 nodes n1 n2 n3 n4
 joining n4
 upgraded n1
+old-version 6
 clients 3
 safety 40s
 product heartbeat=100ms election_timeout=1s segment_bytes=65536 waiting_calls_max=1000 snapshot_every=100000 snapshot_every_bytes=67108864
@@ -62,6 +68,9 @@ at 21s for 100ms upgrade n2
 at 22s for 100ms downgrade n1
 at 23s for 10s raise-version
 at 24s client 1 move tx-20 a1 a2 3 memo=rent reference=7 tx-21 a2 a1 4 reverses=tx-20
+at 25s client 1 submit caller=ann unforced=a2 tx t-22 labels.till=7 currency JPY exponent=0 open y1 currency=JPY floor=-5 tx t-23 transfer a1 a2 9 up_to check a1 balance_max=0 update a1 state=closed
+at 26s client 2 move caller=bob tx-24 y1 y2 5 currency=JPY
+at 27s client 2 ask sums stale prefix=y labels.tier=gold
 stays-down n3
 """  # noqa: E501
 
@@ -81,8 +90,18 @@ def test_a_line_says_what_its_class_says() -> None:
     assert plan.operations[3].request == Move(
         (TxId("tx-18"), TxId("tx-19")), (AccountId("a1"), AccountId("a2")), (AccountId("a2"), AccountId("a1")), (1, 2)
     )
-    assert isinstance(last := plan.operations[-1].request, Move)
+    assert isinstance(last := plan.operations[-4].request, Move)
     assert (last.memos, last.references, last.reverses) == (("rent", ""), ("7", ""), ("", "tx-20"))
+    assert plan.operations[-3].request == Submit(
+        (
+            transaction("t-22", currency("JPY", 0), open_("y1", currency="JPY", floor=-5), labels={"till": "7"}),
+            transaction(
+                "t-23", pay("a1", "a2", 9, up_to=True), check("a1", balance_max=0), update("a1", state="closed")
+            ),
+        ),
+        "ann",
+        frozenset({"a2"}),
+    )
     assert plan.traits[0] == NodeTraits(drift_ppm=-20, wall_offset_ns=-3_000_000_000, turn_ns=1_000_000)
     assert plan.stays_down == {n(3)}
 
@@ -117,7 +136,9 @@ def test_times_take_as_few_digits_as_they_need(ns: int, short: str, in_seconds: 
 
 NODES = (n(1), n(2), NodeId("n 3>#="), NodeId("power"))
 NUMBERS = st.integers(-(2**70), 2**70)
-TEXTS = st.text(max_size=8) | st.sampled_from(["", "#", "\\", "\\{41}", "a b", "client", "for", "é", "=", "x=1ppm"])
+TEXTS = st.text(max_size=8) | st.sampled_from(
+    ["", "#", "\\", "\\{41}", "a b", "client", "for", "é", "=", "x=1ppm", "tx", "force"]
+)
 LINKS = st.lists(st.tuples(st.sampled_from(NODES), st.sampled_from(NODES)), max_size=4).map(tuple)
 BY_TYPE: dict[object, st.SearchStrategy[object]] = {
     int: NUMBERS,
@@ -137,9 +158,22 @@ def moves() -> st.SearchStrategy[Move]:
     return ROWS.map(lambda rows: Move(*(tuple(row[column] for row in rows) for column in range(5))))  # type: ignore[arg-type]
 
 
+def some_of(**values: st.SearchStrategy[object]) -> st.SearchStrategy[dict[str, object]]:
+    return st.fixed_dictionaries({}, optional=values)
+
+
+LABELS = st.dictionaries(TEXTS, TEXTS, min_size=1, max_size=2).map(pack_labels)
+LEGS = (
+    st.builds(Leg, st.just(LegKind.TRANSFER), TEXTS, TEXTS, NUMBERS, some_of(force=st.just(True), reverses=TEXTS))
+    | st.builds(Leg, st.just(LegKind.UPDATE), TEXTS, values=some_of(floor=NUMBERS, account_labels=LABELS))
+    | st.builds(currency, TEXTS, NUMBERS)
+)
+TRANSACTIONS = st.builds(Transaction, TEXTS, st.lists(LEGS, max_size=2).map(tuple), some_of(memo=TEXTS))
 REQUESTS = (
     st.builds(Open, TEXTS, NUMBERS, st.none() | TEXTS)
     | moves()
+    | st.builds(Submit, st.tuples(TRANSACTIONS, TRANSACTIONS), TEXTS, st.frozensets(TEXTS, max_size=2))
+    | st.builds(Ask, st.just("sums"), st.sampled_from([*READ_MODES.values()]), some_of(prefix=TEXTS, labels=LABELS))
     | st.builds(Balance, TEXTS, st.sampled_from([*READ_MODES.values()]))
     | st.builds(OutcomeOf, TEXTS, st.sampled_from([*READ_MODES.values()]))
 )
@@ -199,16 +233,23 @@ WRONG = [
         "at 1s client 1 balance a1 fresh",
         "'fresh' is not a kind of read (one of linearizable, stale, bounded, at_least)",
     ),
-    ("at 1s client 1 close a1", "a client makes no call 'close' (one of open, move, balance, outcome)"),
+    ("at 1s client 1 close a1", "a client makes no call 'close' (one of open, move, submit, balance, outcome, ask)"),
+    ("at 1s client 1 submit transfer a b 5", "transfer is a leg, so `tx TX-ID` must come before it"),
+    ("at 1s client 1 submit tx t transfer a b", "transfer needs SOURCE TARGET AMOUNT"),
+    ("at 1s client 1 submit tx t check a floor=5", "check takes no 'floor' (one of balance_min,"),
+    ("at 1s client 1 submit tx t open a floor=5 floor=6", "open takes no second 'floor'"),
+    ("at 1s client 1 submit tx t labels=x", "'labels=x' does not have the form labels.KEY=VALUE"),
+    ("at 1s client 1 ask sums stale system=1", "'system=1' does not have the form system"),
+    ("at 1s client 1 ask all stale", "the words of the call are: ask transaction|currencies|"),
     ("at 1s client 1 open a1", "the words of the call are: open ACCOUNT BALANCE [REQUEST-ID]"),
     (
         "at 1s client 1 move t a b",
-        "the words of the call are: move TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID], "
-        "and so on for each row",
+        "the words of the call are: move [caller=NAME] TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] "
+        "[reverses=TX-ID] [currency=CODE], and so on for each row",
     ),
     (
         "at 1s client 1 move t a b 5 memo=x memo=y",
-        "the words of the call are: move TX-ID SOURCE TARGET AMOUNT [memo=TEXT]",
+        "the words of the call are: move [caller=NAME] TX-ID SOURCE TARGET AMOUNT [memo=TEXT]",
     ),
     (r"at 1s client 1 balance a\b stale", r"'a\\b' contains a backslash that does not begin \{hex}"),
     (r"at 1s client 1 balance \{110000} stale", r"'\\{110000}' contains a backslash that does not begin \{hex}"),

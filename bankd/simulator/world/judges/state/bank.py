@@ -1,18 +1,19 @@
-"""The judges' own bank: the outcome of each committed command, and every balance at each index.
+"""The judges' own bank: the outcome of each committed command, and every account at each index.
 
 It is written to be checked by eye: it handles one command at a time, and has no columns, account numbers or digests. It
 shares types with the ledger, and the encoding of commands with the wire format, but no rules. It applies the chain of
-committed entries (`commits`). It keeps old balances, because nodes that lag answer from them.
+committed entries (`commits`). It keeps old states, because nodes that lag answer from them (`reads`).
 
-K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has no
-memo, reference or reversal, whatever its client sent.
+A transfer is a transaction with one leg. The legs of a transaction run on a copy of the books (`books`), and the bank
+keeps the copy only if none of them is refused.
 
-Limits: `answer` knows balances and transfers. Other queries are not judged.
+K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has none
+of the later fields, whatever its client sent.
 """
 
-import unicodedata
 from bisect import bisect_right
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
@@ -20,18 +21,24 @@ from bankd.core.ledger.commands import (
     AccountCreated,
     Command,
     CreateAccount,
+    Leg,
     Malformed,
     Outcome,
     RequestConflict,
     RowDetail,
+    SubmitTransactions,
     SubmitTransfers,
+    Transaction,
+    TransactionDone,
+    TransactionsDone,
     TransferRecord,
     TransfersDone,
 )
-from bankd.core.ledger.queries import Answer, BalanceFound, GetBalance, GetTransfer, NotFound, Query, TransferFound
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.simulator.world.judges.records import Violation
+from bankd.simulator.world.judges.state.books import Account, Books, Currencies, Decision, Place
+from bankd.simulator.world.judges.state.validity import broken_rule, is_customer, is_id
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -39,36 +46,48 @@ from bankd.types import (
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     AccountId,
+    Currency,
+    LegKind,
     LogIndex,
+    Reason,
     TimeNs,
-    TransferStatus,
     TxId,
 )
 from bankd.wire.entries import decode_batch, decode_configuration, encode_configuration
 
-ID_BYTES: Final = range(1, 129)
-MEMO_BYTES_MAX: Final = 256
-REFERENCE_BYTES_MAX: Final = 128
-REVERSALS_MAX: Final = 100
-TEXTS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4}  # the cluster version that brought each column
+TRANSACTIONS_SINCE: Final = 7
+# The cluster version that brought each column of a batch of transfers.
+COLUMNS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4, "currency": 7, "caller": 7}
+OTHER_LEG_REFUSED: Final = Decision(Reason.OTHER_LEG_REFUSED)
 
-Row = tuple[TxId, AccountId, AccountId, int, str, str, str]
+T = TypeVar("T")
 
 
 @attrs.frozen
-class Balances:
-    """The balance of one account over time: the indexes at which it changed, and the new balances."""
+class Timeline(Generic[T]):
+    """One value over time: the indexes at which it changed, and what it was after each."""
 
-    indexes: list[LogIndex]
-    amounts: list[int]
+    indexes: list[LogIndex] = attrs.field(factory=list)
+    values: list[T] = attrs.field(factory=list)
+
+    def set(self, index: LogIndex, value: T) -> None:
+        self.indexes.append(index)
+        self.values.append(value)
+
+    def at(self, index: LogIndex) -> T | None:
+        place = bisect_right(self.indexes, index)
+        return self.values[place - 1] if place else None
 
 
-def _has_controls(text: str) -> bool:
-    return any(unicodedata.category(character) == "Cc" for character in text)
+@attrs.frozen
+class Row:
+    """A row of the history. Its record lacks what depends on the time of a read: the currency, and later reversals."""
 
-
-def _is_good_text(text: str, bytes_max: int) -> bool:
-    return not text or (len(text.encode()) <= bytes_max and not _has_controls(text))
+    sent: Leg
+    record: TransferRecord
+    currency: str  # of its amounts
+    done: TransactionDone  # the outcome of its transaction
+    ids: Sequence[TxId]  # of all rows of its transaction
 
 
 class Bank:
@@ -77,18 +96,19 @@ class Bank:
         self.time_ns = TimeNs(0)  # of the last entry with commands
         self._version = CLUSTER_VERSION_FIRST  # of that entry
         self.outcomes: dict[LogIndex, list[Outcome]] = {}  # of entries with commands
-        self.touched: dict[LogIndex, list[AccountId]] = {}
-        self.accounts: dict[AccountId, Balances] = {}
-        self.transfers: dict[TxId, TransferRecord] = {}
-        self._reversals: dict[TxId, list[TxId]] = {}  # by the transfer that they reversed
+        self.touched: dict[LogIndex, set[AccountId]] = {}  # the accounts that the commands of each entry name
+        opening = Account(0, 0, LogIndex(0), TimeNs(0))
+        self._books = Books({OPENING_ACCOUNT: opening})
+        self.accounts = {OPENING_ACCOUNT: Timeline([LogIndex(0)], [opening])}
+        self.currencies = Timeline([LogIndex(0)], [Currencies()])
+        self.created: set[AccountId] = set()  # the accounts that `CreateAccount` opened
+        self.rows: dict[TxId, Row] = {}
+        self.reversals: dict[str, list[TransferRecord]] = {}  # by the id of the transfer that they reversed
         self.commands_bytes = [0]  # by index: in all entries up to there
-        self.counts = [(0, 0, 0)]  # by index: the numbers of transfers, requests and accounts
+        self.counts = [(0, 0, 0)]  # by index: the numbers of rows, requests and accounts
         # Each configuration: its index, its body as it was written, and its body with the cluster version added.
         self._configurations: list[tuple[LogIndex, bytes, bytes]] = []
         self._requests: dict[TxId, tuple[AccountId, int, AccountCreated]] = {}
-        self._good_ids: set[str] = set()
-        self._touched_now: list[AccountId] = []
-        self._set(OPENING_ACCOUNT, 0)
 
     def apply(self, entry: Entry) -> None:
         """Apply the next committed entry. Raises UnknownEntryVersion, as every node would (K14)."""
@@ -99,23 +119,19 @@ class Bank:
             self._configurations.append((entry.index, entry.body, self._with_version(entry.body)))
         if entry.type is EntryType.COMMANDS:
             self._apply_commands(entry)
-        self.counts.append((len(self.transfers), len(self._requests), len(self.accounts) - 1))
+        self.counts.append((len(self.rows), len(self._requests), len(self.accounts) - 1))
 
     def _apply_commands(self, entry: Entry) -> None:
         batch = decode_batch(entry.body)
         if batch.time_ns <= self.time_ns:
             raise Violation("K15", f"entry {entry.index} is stamped {batch.time_ns}, not after {self.time_ns}")
         self.time_ns, self._version = batch.time_ns, batch.version
-        self._touched_now = self.touched[entry.index] = []
+        touched = self.touched[entry.index] = set()
         self.outcomes[entry.index] = [self._decide(command) for command in batch.commands]
-
-    # Reads
-
-    def balance(self, account: AccountId, index: LogIndex) -> int | None:
-        """Return the balance after `index`, or None if the account did not exist then."""
-        balances = self.accounts.get(account)
-        place = bisect_right(balances.indexes, index) if balances else 0
-        return balances.amounts[place - 1] if balances and place else None
+        touched.discard(AccountId(""))
+        for name in sorted(touched & self._books.accounts.keys()):
+            self.accounts.setdefault(name, Timeline()).set(entry.index, self._books.accounts[name])
+        self.currencies.set(entry.index, self._books.currencies)
 
     def configurations(self, index: LogIndex) -> tuple[bytes, bytes]:
         """Return the newest configuration up to `index` in two forms: as it was written, and with the cluster version.
@@ -133,129 +149,118 @@ class Bank:
             return body
         return encode_configuration(attrs.evolve(configuration, version=before), addresses)
 
-    def answer(self, query: Query, index: LogIndex) -> Answer | None:
-        """Return the answer to a query after `index`, or None if queries of this kind are not judged."""
-        match query:
-            case GetBalance(account):
-                balance = self.balance(account, index)
-                return NotFound() if balance is None else BalanceFound(balance)
-            case GetTransfer(tx_id):
-                record = self.recorded(tx_id, index)
-                return NotFound() if record is None else TransferFound(record)
-            case _:
-                return None
-
-    # Rules
-
-    def _repeated(self, row: Row) -> tuple[int, RowDetail | None]:
-        """Return the outcome of a transfer that is malformed, or whose id was used before."""
-        if not self._is_good_row(row):
-            return ROW_MALFORMED, None
-        tx_id, source, target, amount, memo, reference, reverses = row
-        first = self.transfers[tx_id]
-        fields = {
-            "from": first.source == source,
-            "to": first.target == target,
-            "amount": first.amount == amount,
-            "memo": first.optional.get("memo", "") == memo,
-            "reference": first.optional.get("reference", "") == reference,
-            "reverses": first.reverses == reverses,
-        }
-        differs = tuple(field for field, same in fields.items() if not same)
-        if differs:
-            return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
-        return first.status, RowDetail(
-            first.index, first.time_ns, first.available, missing=first.missing, repeated=True
-        )
+    # Commands
 
     def _decide(self, command: Command) -> Outcome:
         match command:
             case CreateAccount():
                 return self._create(command)
             case SubmitTransfers():
-                return self._submit(command)
+                return self._submit_transfers(command)
+            case SubmitTransactions():
+                return self._submit_transactions(command)
             case _:
                 return Malformed()
 
-    def _submit(self, command: SubmitTransfers) -> TransfersDone | Malformed:
-        texts = [
-            (self._version >= since and command.optional.get(name)) or [""] * len(command.tx_ids)
-            for name, since in TEXTS_SINCE.items()
-        ]
-        columns = (command.tx_ids, command.sources, command.targets, command.amounts, *texts)
+    def _submit_transfers(self, command: SubmitTransfers) -> TransfersDone | Malformed:
+        later = {name: column for name, column in command.optional.items() if self._version >= COLUMNS_SINCE[name]}
+        columns = (command.tx_ids, command.sources, command.targets, command.amounts, *later.values())
         if len({len(column) for column in columns}) > 1:
             return Malformed()
         outcomes = bytearray()
         details: dict[int, RowDetail] = {}
-        for place, fields in enumerate(zip(*columns, strict=True)):
-            outcome, detail = self._transfer(fields)
-            outcomes.append(outcome)
-            if detail is not None:
-                details[place] = detail
-        return TransfersDone(self.applied_index, self.time_ns, bytes(outcomes), details)
+        for place, (tx_id, source, target, amount, *texts) in enumerate(zip(*columns, strict=True)):
+            values = {name: text for name, text in zip(later, texts, strict=True) if text}
+            caller = values.pop("caller", "")
+            transaction = Transaction(tx_id, [Leg(LegKind.TRANSFER, source, target, amount, values)])
+            if broken_rule(transaction):
+                outcomes.append(ROW_MALFORMED)
+                continue
+            done = self._transact(transaction, caller, ())
+            outcomes.append(ROW_ID_CONFLICT if done.reason is None else done.reason.status)
+            if done.repeated or done.reason not in (Reason.OK, Reason.LIMIT_EXCEEDED):
+                details[place] = _detail(done)
+        named = self._known(later.get("currency", ()))
+        return TransfersDone(self.applied_index, self.time_ns, bytes(outcomes), details, named)
 
-    def _transfer(self, row: Row) -> tuple[int, RowDetail | None]:
-        tx_id, source, target, amount, memo, reference, reverses = row
-        if tx_id in self.transfers or not self._is_good_row(row):
-            return self._repeated(row)
-        index, time_ns, original = self.applied_index, self.time_ns, TxId(reverses)
-        left = self._left_to_reverse(original, source, target) if reverses else None
-        status = self._move(source, target, amount, left)
-        short = {
-            TransferStatus.COMMITTED_INSUFFICIENT_FUNDS: self._now(source) if source in self.accounts else None,
-            TransferStatus.COMMITTED_INVALID_REVERSAL: left,
-        }
-        available = short.get(status)
-        missing = tuple(account for account in (source, target) if account not in self.accounts)
-        texts = {name: text for name, text in zip(TEXTS_SINCE, (memo, reference, reverses), strict=True) if text}
-        self.transfers[tx_id] = TransferRecord(
-            tx_id, source, target, amount, status, index, time_ns, available, texts, missing=missing
-        )
-        if reverses and status is TransferStatus.COMMITTED_OK:
-            self._reversals.setdefault(original, []).append(tx_id)
-        is_explained = missing or status in short
-        return status, RowDetail(index, time_ns, available, missing=missing) if is_explained else None
+    def _submit_transactions(self, command: SubmitTransactions) -> TransactionsDone:
+        for transaction in command.transactions:
+            if rule := broken_rule(transaction):
+                raise Violation(rule, f"entry {self.applied_index} has a transaction that is invalid: {transaction}")
+        outcomes = [self._transact(one, command.caller, command.unforced) for one in command.transactions]
+        codes = [leg.values.get("currency", "") for transaction in command.transactions for leg in transaction.legs]
+        return TransactionsDone(outcomes, self._known(codes))
 
-    def _left_to_reverse(self, tx_id: TxId, source: AccountId, target: AccountId) -> int:
-        first = self.transfers.get(tx_id)
-        moved = first is not None and first.status is TransferStatus.COMMITTED_OK and not first.reverses
-        if first is None or not moved or (first.source, first.target) != (target, source):
-            return 0
-        reversals = self._reversals.get(tx_id, [])
-        returned = sum(self.transfers[reversal].amount for reversal in reversals)
-        return first.amount - returned if len(reversals) < REVERSALS_MAX else 0
+    def _known(self, codes: Iterable[str]) -> tuple[Currency, ...]:
+        currencies = self._books.currencies
+        return tuple(currencies.shown(code) for code in sorted(set(codes)) if code and currencies.has(code))
 
-    def recorded(self, tx_id: TxId, index: LogIndex) -> TransferRecord | None:
-        """Return a transfer as a node that has applied `index` must show it."""
-        first = self.transfers.get(tx_id)
-        if first is None or first.index > index:
-            return None
-        returned = [self.transfers[reversal] for reversal in self._reversals.get(tx_id, ())]
-        returned = [reversal for reversal in returned if reversal.index <= index]
-        ids = tuple(reversal.tx_id for reversal in returned)
-        return attrs.evolve(first, reversed=sum(reversal.amount for reversal in returned), reversals=ids)
+    # Transactions (K23 to K25)
 
-    def _move(self, source: AccountId, target: AccountId, amount: int, left: int | None) -> TransferStatus:
-        if source not in self.accounts or target not in self.accounts:
-            return TransferStatus.COMMITTED_INVALID_ACCOUNT
-        self._touched_now += (source, target)
-        if left is not None and amount > left:
-            return TransferStatus.COMMITTED_INVALID_REVERSAL
-        if amount > self._now(source):
-            return TransferStatus.COMMITTED_INSUFFICIENT_FUNDS
-        if self._now(target) + amount > BALANCE_MAX:
-            return TransferStatus.COMMITTED_LIMIT_EXCEEDED
-        self._set(source, self._now(source) - amount)
-        self._set(target, self._now(target) + amount)
-        return TransferStatus.COMMITTED_OK
+    def _transact(self, transaction: Transaction, caller: str, unforced: Iterable[AccountId]) -> TransactionDone:
+        sent = rows_sent(transaction)
+        if not self.rows.keys().isdisjoint(sent):
+            return self._repeat(sent)
+        leg_ids = list(sent)[-len(transaction.legs) :]
+        place = Place(self.applied_index, self.time_ns, frozenset(unforced))
+        self.touched[place.log_index].update(name for leg in transaction.legs for name in (leg.source, leg.target))
+        books = self._books.copy() if len(leg_ids) > 1 else self._books  # a single leg has nothing to undo
+        decisions: dict[TxId, Decision] = {}
+        for number, leg_id in enumerate(leg_ids, 1):
+            decision = decisions[leg_id] = books.run(leg_id, sent[leg_id], place)
+            if decision.reason is not Reason.OK:
+                done = TransactionDone(decision.reason, *place[:2], number, decision.available, decision.missing)
+                self._record(sent, dict.fromkeys(sent, OTHER_LEG_REFUSED) | {leg_id: decision}, done, caller)
+                return done
+        self._books = books
+        has_up_to = any(leg.values.get("up_to") for leg in transaction.legs)
+        amounts = tuple(decision.moved for decision in decisions.values()) if has_up_to else ()
+        done = TransactionDone(Reason.OK, *place[:2], amounts=amounts)
+        self._record(sent, {transaction.tx_id: Decision(Reason.OK)} | decisions, done, caller)
+        return done
+
+    def _record(
+        self, sent: dict[TxId, Leg], decisions: dict[TxId, Decision], done: TransactionDone, caller: str
+    ) -> None:
+        ids = list(sent)
+        for row_id, leg in sent.items():
+            record = _record_of(row_id, leg, decisions[row_id], done, caller)
+            currency = leg.values.get("currency", "")
+            if leg.kind in (LegKind.UPDATE, LegKind.CHECK) and leg.source in self._books.accounts:
+                currency = self._books.accounts[leg.source].currency
+            self.rows[row_id] = Row(leg, record, currency, done, ids)
+            if record.reverses and record.reason is Reason.OK:
+                self.reversals.setdefault(record.reverses, []).append(record)
+
+    def _repeat(self, sent: dict[TxId, Leg]) -> TransactionDone:
+        """Return the outcome of a transaction one of whose ids is taken. A conflict names the first row with one."""
+        own_id = next(iter(sent))
+        for leg, row_id in enumerate(sent):
+            if (row := self.rows.get(row_id)) is None:
+                continue
+            before, now = self._fields(row.sent), self._fields(sent[row_id])
+            differs = [name for name in before | now if before.get(name) != now.get(name)]
+            if own_id not in self.rows:
+                differs = ["client_tx_id"]
+            if differs:
+                return TransactionDone(None, row.done.index, row.done.time_ns, leg, differs=tuple(differs))
+        return attrs.evolve(self.rows[own_id].done, repeated=True)
+
+    def _fields(self, leg: Leg) -> dict[str, Any]:
+        """Return what a retry must repeat."""
+        currency = self._books.currencies.meant_by(leg.values.get("currency", ""))
+        fields = {"from": leg.source, "to": leg.target, "amount": leg.amount, "kind": leg.kind}
+        return {**fields, **leg.values, "currency": currency}
+
+    # Openings (K6 to K9)
 
     def _create(self, command: CreateAccount) -> AccountCreated | RequestConflict | Malformed:
         account, initial, request_id = command.account, command.initial_balance, command.request_id
-        if not self._is_customer(account) or not 0 <= initial <= BALANCE_MAX:
+        if not is_customer(account) or not 0 <= initial <= BALANCE_MAX:
             return Malformed()
         if request_id is None:
             return self._open(account, initial)
-        if not self._is_id(request_id):
+        if not is_id(request_id):
             return Malformed()
         first = self._requests.get(request_id)
         if first is None:
@@ -267,40 +272,48 @@ class Bank:
         return RequestConflict(differs) if differs else attrs.evolve(first[2], repeated=True)
 
     def _open(self, account: AccountId, initial: int) -> AccountCreated:
-        self._touched_now += (account, OPENING_ACCOUNT)
-        if account in self.accounts:
-            return AccountCreated(False, self.applied_index)
-        if self._now(OPENING_ACCOUNT) - initial < BALANCE_MIN:
-            return AccountCreated(False, self.applied_index, limit_exceeded=True)
-        self._set(OPENING_ACCOUNT, self._now(OPENING_ACCOUNT) - initial)
-        self._set(account, initial)
-        return AccountCreated(True, self.applied_index)
+        accounts, index = self._books.accounts, self.applied_index
+        self.touched[index] |= {account, OPENING_ACCOUNT}
+        if account in accounts:
+            return AccountCreated(False, index)
+        if accounts[OPENING_ACCOUNT].balance - initial < BALANCE_MIN:
+            return AccountCreated(False, index, limit_exceeded=True)
+        self._books.add(OPENING_ACCOUNT, -initial)
+        accounts[account] = Account(initial, initial, index, self.time_ns)
+        self.created.add(account)
+        return AccountCreated(True, index)
 
-    def _is_good_row(self, row: Row) -> bool:
-        tx_id, source, target, amount, memo, reference, reverses = row
-        good_ids = self._is_id(tx_id) and self._is_customer(source) and self._is_customer(target)
-        good_texts = (
-            _is_good_text(memo, MEMO_BYTES_MAX)
-            and _is_good_text(reference, REFERENCE_BYTES_MAX)
-            and (not reverses or self._is_id(reverses))
+
+def rows_sent(transaction: Transaction) -> dict[TxId, Leg]:
+    """Return the rows that a transaction asks for, by their ids. Each leg has what it gets from the transaction."""
+    tx_id, shared, legs = transaction.tx_id, transaction.values, len(transaction.legs)
+    if legs == 1:
+        [leg] = transaction.legs
+        return {tx_id: attrs.evolve(leg, values={**shared, **leg.values}) if shared else leg}
+    rows = {tx_id: Leg(LegKind.TRANSACTION, values={**shared, "legs": legs})}
+    for number, leg in enumerate(transaction.legs, 1):
+        rows[TxId(f"{tx_id}#{number}")] = attrs.evolve(
+            leg, values={**shared, **leg.values, "leg": number, "legs": legs}
         )
-        return good_ids and source != target and 1 <= amount <= BALANCE_MAX and good_texts
+    return rows
 
-    def _is_customer(self, account: str) -> bool:
-        return self._is_id(account) and not account.startswith("@")
 
-    def _is_id(self, text: str) -> bool:
-        if text in self._good_ids:
-            return True
-        good = len(text.encode()) in ID_BYTES and not _has_controls(text)
-        if good:
-            self._good_ids.add(text)
-        return good
+def _record_of(row_id: TxId, leg: Leg, decision: Decision, done: TransactionDone, caller: str) -> TransferRecord:
+    reason, values, kind, amount = decision.reason, dict(leg.values), leg.kind, leg.amount
+    values.pop("currency", None)
+    if values.get("up_to"):
+        values["asked"] = leg.amount
+        if reason is Reason.OK:
+            kind, amount = kind if decision.moved else LegKind.EMPTY, decision.moved
+    if kind is not LegKind.TRANSFER:
+        values["kind"] = kind.value
+    if caller:
+        values["caller"] = caller
+    fields = (row_id, leg.source, leg.target, amount, reason.status, done.index, done.time_ns, decision.available)
+    return TransferRecord(*fields, values, missing=decision.missing, reason=reason)
 
-    def _now(self, account: AccountId) -> int:
-        return self.accounts[account].amounts[-1]
 
-    def _set(self, account: AccountId, amount: int) -> None:
-        balances = self.accounts.setdefault(account, Balances([], []))
-        balances.indexes.append(self.applied_index)
-        balances.amounts.append(amount)
+def _detail(done: TransactionDone) -> RowDetail:
+    """Return the outcome of a single leg as the answer to a batch of transfers has it."""
+    reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
+    return RowDetail(done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, reason)

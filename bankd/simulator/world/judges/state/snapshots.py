@@ -1,7 +1,7 @@
 """S3, D1: a snapshot has the state of its index, stays once it is durable, and is the only reason to shorten a log.
 
 A snapshot that a node makes must have the term, the configuration, the cluster version and the digest of its index. Its
-file must have the format of that version. Old programs know only the first version, and leave it out of configurations.
+file must have the format of that version. Programs that know only the first version leave it out of configurations.
 A state that a node restores, at a start or from the leader, must have everything that the judges' bank has there. A
 snapshot counts as durable when the node says so. A crash may come before that, so a start may find a snapshot that was
 being made.

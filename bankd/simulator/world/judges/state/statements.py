@@ -3,47 +3,62 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+import attrs
+
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import AccountsPage, ListAccounts, ListTransfers, TransfersPage
+from bankd.core.ledger.queries import ListTransfers, TransfersPage
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
-from bankd.types import AccountId, TransferStatus
+from bankd.simulator.world.judges.state.reads import comparable, first_difference, kinds_to_ask, listed
+from bankd.types import TransferStatus
 
 PAGE_TRANSFERS: Final = 7  # so that most statements have several pages
 
 
 def check_statements(
-    node: NodeRecord, ledger: Ledger, history: HistoryFiles, transfers: Sequence[TransferRecord]
+    node: NodeRecord,
+    ledger: Ledger,
+    history: HistoryFiles,
+    accounts: Sequence[AccountRecord],
+    rows: Sequence[TransferRecord],
 ) -> None:
-    """Compare every account's statement with its balance, and with `transfers`: all that the log has recorded."""
-    accounts = ledger.read(ListAccounts(limit=1000))
-    assert isinstance(accounts, AccountsPage), f"accounts were asked for, not {accounts}"
-    for account in accounts.records:
-        balance, listed = account.initial_balance, []
-        for transfer, after in _statement(ledger, history, account.account):
-            change = transfer.amount if transfer.target == account.account else -transfer.amount
-            balance += change if transfer.status is TransferStatus.COMMITTED_OK else 0
-            listed.append(transfer)
-            if balance != after:
-                text = f"{account.account} held {after} after {transfer.tx_id}, and {balance} by its transfers"
-                raise node.violation("M4", text)
-        if balance != account.balance:
-            raise node.violation("M4", f"the statement of {account.account} ends with {balance}, not {account.balance}")
-        certain = [transfer for transfer in transfers if _is_listed(transfer, account)]
-        if [transfer for transfer in listed if _is_listed(transfer, account)] != certain:
-            raise node.violation("M4", f"the statement of {account.account} lists {listed}, not {certain}")
+    """Compare the statement of each of a ledger's accounts with its balance, and with `rows`: all that the log has."""
+    for kinds in kinds_to_ask(rows):
+        expected = listed(rows, ListTransfers(kinds=kinds))
+        for account in accounts:
+            query = ListTransfers(account.account, limit=PAGE_TRANSFERS, kinds=kinds)
+            found = _follow(node, account, _statement(ledger, history, query))
+            certain = [row for row in expected if _is_listed(row, account)]
+            if mistake := first_difference([row for row in found if _is_listed(row, account)], certain):
+                raise node.violation("M4", f"the statement of {account.account} lists {mistake}")
 
 
-def _statement(ledger: Ledger, history: HistoryFiles, account: AccountId) -> Iterator[tuple[TransferRecord, int]]:
-    query = ListTransfers(account, limit=PAGE_TRANSFERS)
+def _follow(
+    node: NodeRecord, account: AccountRecord, statement: Iterator[tuple[TransferRecord, int]]
+) -> list[TransferRecord]:
+    """Check the balances of a statement, and return its rows."""
+    balance, rows = account.initial_balance, []
+    for row, after in statement:
+        change = row.amount if row.target == account.account else -row.amount
+        balance += change if row.status is TransferStatus.COMMITTED_OK else 0
+        rows.append(row)
+        if balance != after:
+            text = f"{account.account} held {after} after {row.tx_id}, and {balance} by its transfers"
+            raise node.violation("M4", text)
+    if balance != account.balance:
+        raise node.violation("M4", f"the statement of {account.account} ends with {balance}, not {account.balance}")
+    return rows
+
+
+def _statement(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> Iterator[tuple[TransferRecord, int]]:
     while True:
         page = history.read(ledger, query)
         assert isinstance(page, TransfersPage), f"transfers were asked for, not {page}"
-        yield from zip(page.records, page.balances, strict=True)
+        yield from zip(comparable(page.records), page.balances, strict=True)
         if page.next is None:
             return
-        query = ListTransfers(account, limit=PAGE_TRANSFERS, position=page.next)
+        query = attrs.evolve(query, position=page.next)
 
 
 def _is_listed(transfer: TransferRecord, account: AccountRecord) -> bool:

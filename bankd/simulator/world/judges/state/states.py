@@ -1,22 +1,30 @@
-"""S3, M1, M2: all nodes have the same state at the same index, and it is the state of the judges' own bank.
+"""S3, M1, M3: all nodes have the same state at the same index, and it is the state of the judges' own bank.
 
 The judge compares digests after every entry that a node applies. A digest covers the effects of an entry, so only the
-first node that applies an entry is compared with the bank. That comparison covers the balances that the entry touches,
-and the sum of all balances. At the end, and whenever a state comes from a snapshot, the judge compares everything:
-balances, openings, transfers, and their counts.
+first node that applies an entry is compared with the bank. That comparison covers the accounts that the entry touches,
+and the sum of the balances of each currency. At the end, and whenever a state comes from a snapshot, the judge compares
+everything: currencies, accounts, rows, and their counts.
 """
 
-from itertools import takewhile
-
+from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import AccountFound, BalanceFound, GetAccount, GetBalance, GetTransfer, TransferFound
+from bankd.core.ledger.queries import (
+    AccountsPage,
+    GetAccount,
+    GetTransaction,
+    GetTransfer,
+    ListAccounts,
+    ListCurrencies,
+    Query,
+)
 from bankd.core.replica.core import Replica
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.changes import check_changes
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
+from bankd.simulator.world.judges.state.reads import BankAt, sums_of
 from bankd.simulator.world.judges.state.statements import check_statements
-from bankd.types import OPENING_ACCOUNT, AccountId, LogIndex
+from bankd.types import OPENING_ACCOUNT, LegKind, LogIndex
 
 
 class States:
@@ -58,57 +66,56 @@ class States:
         self.check_whole(node, ledger)
 
     def check_whole(self, node: NodeRecord, ledger: Ledger) -> None:
-        """Compare everything that a node has. It takes some microseconds for each account and transfer."""
-        index, bank = ledger.applied_index, self._bank
-        self._check_sum(node, ledger)
-        for account in bank.accounts:
-            self._check_balance(node, ledger, account)
-            self._check_opening(node, ledger, account)
+        """Compare everything that a node has. It takes some microseconds for each account and row."""
+        bank = BankAt(self._bank, ledger.applied_index)
+        accounts = _accounts(ledger)
+        _check_sums(node, ledger, accounts)
+        self._compare(node, "M3", ledger, bank, ListCurrencies())
+        for name in self._bank.accounts:
+            self._compare(node, "M3", ledger, bank, GetAccount(name))
         if not self._history.can_read(ledger):
             return
-        transfers = list(takewhile(lambda item: item[1].index <= index, bank.transfers.items()))
-        for tx_id, _ in transfers:
-            record = bank.recorded(tx_id, index)
-            found = self._history.read(ledger, GetTransfer(tx_id))
-            if record is None or found != TransferFound(record):
-                raise node.violation("S1", f"transfer {tx_id} was {record} and is {found}")
-        recorded = [record for _, record in transfers]
-        check_statements(node, ledger, self._history, recorded)
-        check_changes(node, ledger, self._history, recorded)
-        accounts = sum(bank.balance(account, index) is not None for account in bank.accounts) - 1
-        if (ledger.account_count, ledger.transfer_count) != (accounts, len(transfers)):
-            counts = f"{ledger.account_count} accounts and {ledger.transfer_count} transfers"
-            raise node.violation("M3", f"{counts}, where the log makes {accounts} and {len(transfers)}")
+        rows = bank.rows()
+        for row in rows:
+            self._compare(node, "S1", ledger, bank, GetTransfer(row.tx_id))
+            if row.kind is LegKind.TRANSACTION:
+                self._compare(node, "M5", ledger, bank, GetTransaction(row.tx_id))
+        customers = [account for account in accounts if account.account != OPENING_ACCOUNT]
+        check_statements(node, ledger, self._history, customers, rows)
+        check_changes(node, ledger, self._history, rows, self._bank.created)
+        expected = len(bank.accounts(ListAccounts())), len(rows)
+        if (ledger.account_count, ledger.transfer_count) != expected:
+            counts = f"{ledger.account_count} accounts and {ledger.transfer_count} rows"
+            raise node.violation("M3", f"{counts}, where the log makes {expected[0]} and {expected[1]}")
 
     def _check_touched(self, node: NodeRecord, ledger: Ledger, first: int) -> None:
-        touched = self._bank.touched
+        touched, bank = self._bank.touched, BankAt(self._bank, ledger.applied_index)
         accounts = {account for at in range(first, node.applied_index + 1) for account in touched.get(LogIndex(at), ())}
         if accounts:
-            self._check_sum(node, ledger)
+            _check_sums(node, ledger, _accounts(ledger))
         for account in sorted(accounts):
-            self._check_balance(node, ledger, account)
+            self._compare(node, "M3", ledger, bank, GetAccount(account))
 
-    def _check_balance(self, node: NodeRecord, ledger: Ledger, account: AccountId) -> None:
-        found = ledger.read(GetBalance(account))
-        balance = found.balance if isinstance(found, BalanceFound) else None
-        if balance is not None and balance < 0 and account != OPENING_ACCOUNT:
-            raise node.violation("M2", f"{account} holds {balance} at {ledger.applied_index}")
-        expected = self._bank.balance(account, ledger.applied_index)
-        if balance != expected:
-            text = f"{account} holds {balance} at {ledger.applied_index}, where the log makes it {expected}"
-            raise node.violation("M3", text)
+    def _compare(self, node: NodeRecord, invariant: str, ledger: Ledger, bank: BankAt, query: Query) -> None:
+        if mistake := bank.mistake(query, self._history.read(ledger, query)):
+            raise node.violation(invariant, f"answers {query} at {ledger.applied_index} with {mistake}")
 
-    def _check_opening(self, node: NodeRecord, ledger: Ledger, account: AccountId) -> None:
-        found = ledger.read(GetAccount(account))
-        if isinstance(found, AccountFound) and account != OPENING_ACCOUNT:
-            record, balances = found.record, self._bank.accounts[account]
-            if (record.created_index, record.initial_balance) != (balances.indexes[0], balances.amounts[0]):
-                text = f"{account} was opened at {balances.indexes[0]} with {balances.amounts[0]}, and is {record}"
-                raise node.violation("M3", text)
 
-    def _check_sum(self, node: NodeRecord, ledger: Ledger) -> None:
-        if imbalance := ledger.imbalance():
-            raise node.violation("M1", f"all balances sum up to {imbalance} at {ledger.applied_index}")
+def _accounts(ledger: Ledger) -> list[AccountRecord]:
+    accounts: list[AccountRecord] = []
+    while True:
+        page = ledger.read(ListAccounts(accounts[-1].account if accounts else "", limit=1_000, system=True))
+        assert isinstance(page, AccountsPage), f"accounts were asked for, not {page}"
+        accounts += page.records
+        if not page.more:
+            return accounts
+
+
+def _check_sums(node: NodeRecord, ledger: Ledger, accounts: list[AccountRecord]) -> None:
+    for one in sums_of(accounts):
+        if one.balance:
+            balances = f"the balances in {one.currency.code}" if one.currency.code else "all balances"
+            raise node.violation("M1", f"{balances} sum up to {one.balance} at {ledger.applied_index}")
 
 
 def _hex(digest: bytes | None) -> str:

@@ -1,0 +1,360 @@
+"""Draw calls that use transactions, currencies and account settings (K23 to K36).
+
+The drawing does not know which calls will take effect, so it keeps everything small: few accounts, and amounts and
+bounds from the same few numbers. Then most legs succeed, and many meet a bound exactly. Each account has a usual
+currency. Calls keep adding currencies and opening accounts, because the first attempt may be refused or lost.
+
+Some transactions add a currency or open an account under a new name. Later calls use these names, whether or not the
+transaction was refused, so they notice what was not undone. Ids come again: with the same fields, with one field
+changed, as another kind of call, or as the id of a leg.
+
+Seeds below `FIRST_SEED` draw no transactions, because tests and reports refer to their runs.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+import attrs
+
+from bankd.core.labels import pack_labels
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.simulator.history.records import Balance, Open, OutcomeOf
+from bankd.simulator.world.draw.calls import draw_times
+from bankd.simulator.world.plans.plan import READ_MODES, Ask, Fault, Move, Operation, Request, Submit
+from bankd.simulator.world.random import Stream
+from bankd.types import BALANCE_MAX, NO_CEILING, NO_FLOOR, AccountId, LegKind, TxId
+
+T = TypeVar("T")
+
+FIRST_SEED: Final = 20_000
+TRANSACTIONS_PPM: Final = 500_000  # This share of the runs from FIRST_SEED on draws transactions.
+FAULTS_KEPT_PPM: Final = (100_000, 300_000, 1_000_000)
+CLIENTS: Final = (8, 30, 100, 100)
+OPERATIONS: Final = (200, 300)
+SHORT_NS: Final = 5_000_000_000  # A run that is shorter than this has proportionally fewer calls.
+
+DEFAULT_CODE: Final = "EUR"
+EXPONENTS: Final = {"JPY": 0, "KWD": 3}
+# The usual currency of each account. Those that end in "x" are opened without a floor.
+ACCOUNTS: Final = {
+    "a0": "",
+    "a1": "",
+    "a2": "",
+    "ax": "",
+    "y0": "JPY",
+    "y1": "JPY",
+    "yx": "JPY",
+    "k0": "KWD",
+    "kx": "KWD",
+}
+UNITS: Final = (1, 1, 1, 1, BALANCE_MAX // 7)  # Each run picks one. Amounts and bounds are small multiples of it.
+AMOUNTS: Final = (1, 1, 1, 2, 2, 3, 5, 7)
+FLOORS: Final = (-5, -2, -2, 0, 0, 0, 1)
+CEILINGS: Final = (1, 2, 3, 5, 7)
+STATES: Final = ("open",) * 4 + ("no-debits", "no-credits", "frozen", "closed")
+LEGS: Final = (1, 1, 1, 2, 2, 2, 3, 3, 4, 6)
+DAYS: Final = ("2026-11-29", "2026-11-30", "2026-12-01")
+CALLERS: Final = ("", "", "ann", "bob")
+ROW_KINDS: Final = tuple(kind.value for kind in LegKind)
+RECENT_MAX: Final = 12  # Calls refer to this many of the latest transactions, names and transfers, or to any older one.
+
+
+def has_transactions(seed: int) -> bool:
+    return seed >= FIRST_SEED and Stream(seed, "swarm transactions").chance(TRANSACTIONS_PPM)
+
+
+def fewer_faults(stream: Stream, faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
+    """Return some of the faults. A rule is tested only by a long history, so the cluster must work most of the time."""
+    kept_ppm = stream.pick(FAULTS_KEPT_PPM)
+    return tuple(fault for fault in faults if stream.chance(kept_ppm))
+
+
+def draw_transactions(
+    stream: Stream, safety_ns: int, faults: Sequence[Fault], count_max: int | None
+) -> tuple[int, tuple[Operation, ...]]:
+    """Return the number of clients and their calls, as `calls.draw_operations` does."""
+    clients, teller = stream.pick(CLIENTS), Teller(stream)
+    count = stream.pick(OPERATIONS) * min(safety_ns, SHORT_NS) // SHORT_NS
+    times = draw_times(stream, min(count, count_max or count), clients, faults, safety_ns)
+    return clients, tuple(Operation(at_ns, client, teller.request()) for at_ns, client in sorted(times))
+
+
+class Teller:
+    """Draws the calls one by one."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+        self._unit = stream.pick(UNITS)
+        self._has_managers = self._one_in(4)  # Only then may a caller force some accounts and not others.
+        self._count = 0  # This makes ids and names unique.
+        self._calls = 0
+        self._currency_of = dict(ACCOUNTS)
+        self._new_accounts: list[str] = []
+        self._new_codes: list[str] = []
+        self._sent: list[Transaction] = []
+        self._transfers: list[tuple[TxId, Leg]] = []  # These transfer legs were sent, each with its id.
+
+    def request(self) -> Request:
+        self._calls += 1
+        if self._calls < 4 or self._one_in(9):
+            codes = ("", *EXPONENTS) if self._calls < 40 else (self._currency_of[self._stream.pick(tuple(ACCOUNTS))],)
+            return Submit(tuple(transaction for code in codes for transaction in self._setup(code)))
+        if self._one_in(4 if self._calls < 30 else 30):  # The old program takes this call, too.
+            name = self._stream.pick(("a0", "a1", "a2", *self._new_accounts[-1:]))
+            return Open(AccountId(name), self._amount(), self._new_id())
+        return self._one_of(
+            *[self._submit] * 5, self._move, self._move, self._old_move, self._ask, self._ask, self._read
+        )
+
+    # Writes
+
+    def _setup(self, code: str) -> Iterator[Transaction]:
+        """Yield transactions that make a usual currency and its accounts, or open them again, and pay money in."""
+        names = [name for name, currency in ACCOUNTS.items() if currency == code]
+        legs = [_leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code])] if code else []
+        for name in names:
+            floor = NO_FLOOR if name.endswith("x") else None
+            legs.append(_leg(LegKind.OPEN, name, currency=code, floor=floor, exist_ok=True))
+        legs += [_leg(LegKind.UPDATE, name, state="open") for name in names if not self._one_in(4)]
+        yield self._remember(Transaction(self._new_id(), tuple(legs)))
+        paid = _leg(LegKind.TRANSFER, names[-1], self._stream.pick(names[:-1]), self._amount(), currency=code)
+        yield self._remember(Transaction(self._new_id(), (paid,)))
+
+    def _submit(self) -> Submit:
+        transactions = tuple(self._transaction() for _ in range(self._stream.between(1, 3)))
+        if len(legs := transactions[-1].legs) > 1 and self._one_in(2):  # In the same entry it finds what was undone.
+            transactions += (self._remember(Transaction(self._new_id(), legs[:1])),)
+        unforced = [AccountId(name) for name in ACCOUNTS if self._one_in(3)] if self._has_managers else []
+        return Submit(transactions, self._stream.pick(CALLERS), frozenset(unforced))
+
+    def _transaction(self) -> Transaction:
+        if self._one_in(5):
+            return self._again(self._recent(self._sent))
+        legs = self._one_of(*[self._any_legs] * 12, *[self._newcomer, self._refund] * 2, self._closing)
+        tx_id = TxId(f"t{self._count + 1}#2") if self._one_in(60) else self._new_id()  # The next one needs that id.
+        labels = self._labels() if self._one_in(6) else ""
+        return self._remember(Transaction(tx_id, tuple(legs), _given(**self._texts(), labels=labels)))
+
+    def _again(self, before: Transaction) -> Transaction:
+        """Return a transaction with an id that was used before."""
+        legs, place = tuple(before.legs), self._stream.below(len(before.legs))
+        changed = (*legs[:place], self._changed(legs[place]), *legs[place + 1 :])
+        variants = [
+            attrs.evolve(before, legs=changed),
+            attrs.evolve(before, legs=changed),
+            attrs.evolve(before, legs=legs[:-1] or legs * 2),
+            attrs.evolve(before, values=_given(**self._texts(), labels=self._labels())),
+            attrs.evolve(before, tx_id=before.row_ids[-1], legs=legs[-1:]),
+        ]
+        return before if self._one_in(2) else self._stream.pick(variants)
+
+    def _changed(self, leg: Leg) -> Leg:
+        """Return a leg that differs in one field, or that names the default currency in the other way."""
+        if leg.kind is not LegKind.TRANSFER:
+            return attrs.evolve(leg, values={**leg.values, "value_date": self._stream.pick(DAYS)})
+        if self._one_in(3):
+            return attrs.evolve(leg, amount=self._amount())
+        code = "" if "currency" in leg.values else DEFAULT_CODE
+        flag = "sweep" if "up_to" in leg.values else "force"
+        change: dict[str, Any] = {"currency": code} if self._one_in(2) else {flag: flag not in leg.values}
+        return attrs.evolve(leg, values=_given(**{**leg.values, **change}))
+
+    def _move(self) -> Move:
+        """Draw a batch of plain transfers, which the ledger decides on another path than legs."""
+        return self._batch([self._row() for _ in range(self._stream.pick((1, 1, 3, 8)))])
+
+    def _old_move(self) -> Move:
+        """Draw a batch that names no currency, so the old program takes it, too."""
+        pairs = [self._stream.shuffled(("a0", "a1", "a2", self._stream.pick(("ax", "y0"))))[:2] for _ in range(4)]
+        legs = [_leg(LegKind.TRANSFER, source, target, self._amount()) for source, target in pairs]
+        return self._batch([(self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg) for leg in legs])
+
+    def _batch(self, rows: Sequence[tuple[TxId, Leg]]) -> Move:
+        columns = [(tx_id, leg.source, leg.target, leg.amount) for tx_id, leg in rows]
+        names = ("memo", "reference", "reverses", "currency")
+        memos, references, reverses, currencies = (tuple(leg.values.get(name, "") for _, leg in rows) for name in names)
+        tx_ids, sources, targets, amounts = zip(*columns, strict=True)
+        caller = self._stream.pick(CALLERS)
+        return Move(tx_ids, sources, targets, amounts, memos, references, reverses, currencies, caller)
+
+    def _row(self) -> tuple[TxId, Leg]:
+        if self._one_in(8):
+            tx_id, leg = self._recent(self._transfers)
+            return self._recent(self._sent).tx_id if self._one_in(4) else tx_id, leg
+        leg = self._reversal() if self._one_in(10) else self._plain_transfer()
+        return self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg
+
+    # Legs
+
+    def _any_legs(self) -> list[Leg]:
+        kinds = [*[self._transfer] * 9, *[self._update] * 4, self._reversal, self._check, self._open, self._currency]
+        legs = [self._one_of(*kinds) for _ in range(self._stream.pick(LEGS))]
+        return [attrs.evolve(leg, values={**leg.values, **self._texts()}) if self._one_in(5) else leg for leg in legs]
+
+    def _newcomer(self) -> list[Leg]:
+        """Draw legs that open an account under a new name and use it, sometimes in a new currency."""
+        name, legs = self._new_name("n"), []
+        code = self._currency_of[self._account()]
+        if self._one_in(3):
+            self._new_codes.append(code := self._new_name("C"))
+            legs.append(_leg(LegKind.CURRENCY, currency=code, exponent=self._stream.below(3)))
+        self._currency_of[name] = code
+        self._new_accounts.append(name)
+        legs.append(_leg(LegKind.OPEN, name, currency=self._named(code), **self._settings()))
+        return [*legs, self._transfer(target=name) if self._one_in(2) else self._one_of(self._transfer, self._check)]
+
+    def _closing(self) -> list[Leg]:
+        name = self._account()
+        sweep = self._plain_transfer(source=name)
+        values = {**sweep.values, "up_to": True, "sweep": True}
+        return [attrs.evolve(sweep, amount=BALANCE_MAX, values=values), _leg(LegKind.UPDATE, name, state="closed")]
+
+    def _refund(self) -> list[Leg]:
+        """Draw reversals of one transfer, or of two."""
+        first = self._reversal()
+        return [first, first if self._one_in(2) else self._reversal()]
+
+    def _plain_transfer(self, source: str = "", target: str = "") -> Leg:
+        source = source or (self._partner(target) if target else self._account())
+        target = target or self._partner(source)
+        code = self._stream.pick(("", "JPY", "XXX")) if self._one_in(20) else self._currency_of[source]
+        return _leg(LegKind.TRANSFER, source, target, self._amount(), currency=self._named(code))
+
+    def _transfer(self, target: str = "") -> Leg:
+        leg = self._plain_transfer(target=target)
+        flags = self._stream.pick(((), (), (), ("up_to",), ("up_to",), ("up_to", "sweep"), ("force",), ("force",)))
+        if self._one_in(400):  # Nodes must refuse the whole call.
+            flags = self._stream.pick((("up_to", "force"), ("sweep",)))
+        return attrs.evolve(leg, values={**leg.values, **dict.fromkeys(flags, True)})
+
+    def _reversal(self) -> Leg:
+        leg_id, first = self._recent(self._transfers)
+        amount = self._stream.pick((first.amount, self._unit, self._unit))
+        values = {"currency": first.values.get("currency"), "reverses": leg_id, "force": self._one_in(4)}
+        return _leg(LegKind.TRANSFER, first.target, first.source, amount, **values)
+
+    def _open(self) -> Leg:
+        name = self._account()
+        code = self._stream.pick(("", "JPY", *self._new_codes[-2:])) if self._one_in(4) else self._currency_of[name]
+        if name in ACCOUNTS and code != ACCOUNTS[name] and self._calls < 20:  # It might keep the wrong currency.
+            name = self._new_name("n")
+        return _leg(LegKind.OPEN, name, currency=self._named(code), exist_ok=not self._one_in(4), **self._settings())
+
+    def _update(self) -> Leg:
+        name, settings = self._account(), self._settings()
+        if name.endswith("x") and not self._one_in(8):
+            settings |= {"floor": NO_FLOOR}
+        if self._one_in(8):
+            settings["account_labels"] = pack_labels(dict.fromkeys(("tier", *self._many_keys()), ""))
+        return _leg(LegKind.UPDATE, name, **(_given(**settings) or {"state": "open"}))
+
+    def _settings(self) -> dict[str, Any]:
+        pick = self._stream.pick
+        return {
+            "floor": pick(FLOORS) * self._unit if self._one_in(3) else None,
+            "ceiling": pick((NO_CEILING, pick(CEILINGS) * self._unit)) if self._one_in(3) else None,
+            "state": pick(STATES) if self._one_in(2) else None,
+            "account_labels": self._labels() if self._one_in(3) else None,
+        }
+
+    def _check(self) -> Leg:
+        names = [self._stream.pick(("balance_min", "balance_max", "available_min", "available_max")) for _ in range(2)]
+        bounds = {name: self._stream.pick((0, 0, 1, 2) if "min" in name else (2, 5, 7)) * self._unit for name in names}
+        return Leg(LegKind.CHECK, AccountId(self._account()), values=bounds)
+
+    def _currency(self) -> Leg:
+        if self._one_in(3):
+            code = self._stream.pick(("JPY", "USD")) if self._calls > 30 and self._one_in(4) else DEFAULT_CODE
+            return _leg(LegKind.CURRENCY, currency=code, exponent=2, is_default=True)
+        code = self._stream.pick((*EXPONENTS, *self._new_codes[-3:]))
+        is_usual = code in EXPONENTS and not self._one_in(3)
+        return _leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code] if is_usual else self._stream.below(3))
+
+    # Reads
+
+    def _read(self) -> Request:
+        mode = self._stream.pick(tuple(READ_MODES.values()))
+        return OutcomeOf(self._row_id(), mode) if self._one_in(2) else Balance(AccountId(self._account()), mode)
+
+    def _ask(self) -> Ask:
+        pick = self._stream.pick
+        accounts = {"prefix": pick(("", "", "a", "y", "n")), "labels": pick(("", "", pack_labels({"tier": "gold"})))}
+        kinds = ",".join(kind for kind in ROW_KINDS if self._one_in(3)) if self._one_in(2) else ""
+        condition = pick(({}, {"reference": "r1"}, {"value_date_min": DAYS[1]}, {"value_date_max": DAYS[1]}))
+        questions: Mapping[str, Mapping[str, Any]] = {
+            "transaction": {"tx_id": self._row_id()},
+            "currencies": {},
+            "account": {"account": self._account()},
+            "accounts": {**accounts, "system": self._one_in(2)},
+            "sums": {**accounts, "system": self._one_in(2)},
+            "rows": {**condition, "kinds": kinds, "newest_first": self._one_in(2)},
+        }
+        what = pick((*questions, "transaction", "sums", "rows"))
+        return Ask(what, pick(tuple(READ_MODES.values())), _given(**questions[what]))
+
+    # Values
+
+    def _amount(self) -> int:
+        return self._stream.pick(AMOUNTS) * self._unit
+
+    def _account(self) -> str:
+        is_new = self._new_accounts and self._one_in(6)
+        return self._recent(self._new_accounts) if is_new else self._stream.pick(tuple(ACCOUNTS))
+
+    def _partner(self, name: str) -> str:
+        """Draw another account, which mostly has the same currency."""
+        others = [other for other in (*ACCOUNTS, *self._new_accounts[-2:]) if other != name]
+        alike = [other for other in others if self._currency_of[other] == self._currency_of[name]]
+        return self._stream.pick(alike if alike and not self._one_in(20) else others)
+
+    def _named(self, code: str) -> str:
+        return code or (DEFAULT_CODE if self._one_in(8) else "")
+
+    def _texts(self) -> dict[str, Any]:
+        choices = {"memo": ("m1", "m2"), "reference": ("r1", "r12"), "value_date": DAYS}
+        return {name: self._stream.pick(texts) for name, texts in choices.items() if self._one_in(4)}
+
+    def _labels(self) -> str:
+        """Draw one label, or so many or so long ones that few such sets fit on one account."""
+        if self._one_in(2):
+            return pack_labels({"tier": self._stream.pick(("gold", "golden", "tin"))})
+        return pack_labels(dict.fromkeys(self._many_keys(), self._stream.pick(("v", "v", "é" * 24))))
+
+    def _many_keys(self) -> list[str]:
+        first = self._stream.below(12)
+        return [f"k{number}" for number in range(first, first + 8)]
+
+    def _row_id(self) -> TxId:
+        return self._stream.pick(self._recent(self._sent).row_ids)
+
+    def _new_id(self) -> TxId:
+        self._count += 1
+        return TxId(f"t{self._count}")
+
+    def _new_name(self, letter: str) -> str:
+        return f"{letter}{self._new_id()[1:]}"
+
+    def _remember(self, transaction: Transaction) -> Transaction:
+        self._sent.append(transaction)
+        legs = zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True)
+        self._transfers += [(leg_id, leg) for leg_id, leg in legs if leg.kind is LegKind.TRANSFER]
+        return transaction
+
+    def _recent(self, items: list[T]) -> T:
+        """Draw one of the latest items, or sometimes an old one, whose rows may be in a history file by then."""
+        return self._stream.pick(items if self._one_in(3) else items[-RECENT_MAX:])
+
+    def _one_in(self, count: int) -> bool:
+        return self._stream.below(count) == 0
+
+    def _one_of(self, *draws: Callable[[], T]) -> T:
+        return self._stream.pick(draws)()
+
+
+def _leg(kind: LegKind, source: str = "", target: str = "", amount: int = 0, **values: Any) -> Leg:
+    return Leg(kind, AccountId(source), AccountId(target), amount, _given(**values))
+
+
+def _given(**values: Any) -> dict[str, Any]:
+    """Leave out the values that a request would not have. A number is a value even if it is 0."""
+    return {name: value for name, value in values.items() if value or type(value) is int}

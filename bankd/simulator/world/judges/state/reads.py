@@ -1,0 +1,173 @@
+"""R1, K35, K36: what a node must answer to a read, by the judges' bank at the index that the node names.
+
+Limits: a list is judged only on its first page, and only if it has no condition on account, time, status or text.
+`statements` and `changes` page through the rest.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import takewhile, zip_longest
+from typing import Any
+
+import attrs
+
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.ledger.queries import (
+    AccountFound,
+    AccountsPage,
+    Answer,
+    BalanceFound,
+    BalanceSum,
+    CurrenciesFound,
+    GetAccount,
+    GetBalance,
+    GetTransaction,
+    GetTransfer,
+    ListAccounts,
+    ListCurrencies,
+    ListTransfers,
+    NotFound,
+    Query,
+    SumBalances,
+    SumsFound,
+    TransactionFound,
+    TransferFound,
+    TransfersPage,
+)
+from bankd.simulator.world.judges.state.bank import Bank, Row
+from bankd.simulator.world.judges.state.books import Currencies
+from bankd.types import AccountId, AccountState, Currency, LegKind, LogIndex, TxId
+
+
+class BankAt:
+    """The judges' bank as it was after one log index."""
+
+    def __init__(self, bank: Bank, index: LogIndex) -> None:
+        self._bank = bank
+        self._index = index
+        self._currencies = bank.currencies.at(index) or Currencies()
+
+    def mistake(self, query: Query, found: Answer) -> str | None:
+        """Say how an answer differs from the right one. Return None if it does not."""
+        match query, found:
+            case ListTransfers(), TransfersPage(records=records):
+                rows = listed(self.rows(), query)[:: -1 if query.newest_first else 1]
+                # A page may be short, as long as it leads to another one.
+                return first_difference(comparable(records), rows if found.next is None else rows[: len(records)])
+            case _, TransferFound(record=record):
+                found = TransferFound(*comparable([record]))
+            case _, SumsFound(sums=sums):
+                found = attrs.evolve(found, sums=tuple(sorted(sums, key=lambda one: one.currency.code)))
+        match found, self._answer(query):
+            case TransactionFound(rows=records), TransactionFound(rows=right):
+                return first_difference(comparable(records), right)
+            case AccountsPage(records=accounts, more=more), AccountsPage() as page if more == page.more:
+                return first_difference(accounts, page.records)
+            case _, expected:
+                return first_difference([found], [expected])
+
+    def _answer(self, query: Query) -> Answer:
+        match query:
+            case GetBalance(name):
+                account = self.account(name)
+                return NotFound() if account is None else BalanceFound(account.balance, account.currency)
+            case GetAccount(name):
+                account = self.account(name)
+                return NotFound() if account is None else AccountFound(account)
+            case GetTransfer(tx_id) if self._has(tx_id):
+                return TransferFound(self._with_reversals(tx_id))
+            case GetTransaction(tx_id) if self._has(tx_id):
+                return TransactionFound(tuple(map(self._with_reversals, self._bank.rows[tx_id].ids)))
+            case GetTransfer() | GetTransaction():
+                return NotFound()
+            case ListCurrencies():
+                return CurrenciesFound(tuple(map(self._currencies.shown, ("", *self._currencies.exponents))))
+            case ListAccounts(limit=limit):
+                accounts = self.accounts(query)
+                return AccountsPage(tuple(accounts[:limit]), more=len(accounts) > limit)
+            case SumBalances():
+                return SumsFound(sums_of(self.accounts(query)), self._index)
+            case _:
+                raise AssertionError(f"no client asks {query}")
+
+    # Accounts
+
+    def account(self, name: AccountId) -> AccountRecord | None:
+        account = self._bank.accounts[name].at(self._index) if name in self._bank.accounts else None
+        if account is None:
+            return None
+        shown: dict[str, Any] = account._asdict() | {
+            "currency": self._currencies.shown(account.currency),
+            "state": AccountState(account.state),
+            "labels": pack_labels(account.labels),
+        }
+        return AccountRecord(name, **shown)
+
+    def accounts(self, query: ListAccounts | SumBalances) -> list[AccountRecord]:
+        names = [name for name in self._bank.accounts if name.startswith(query.prefix)]
+        names = [name for name in names if query.system or not name.startswith("@")]
+        accounts = filter(None, map(self.account, sorted(names, key=str.encode)))
+        return [one for one in accounts if unpack_labels(query.labels).items() <= unpack_labels(one.labels).items()]
+
+    # Rows
+
+    def rows(self) -> list[TransferRecord]:
+        """Return all rows, as lists show them."""
+        return list(map(self._shown, takewhile(lambda row: row.record.index <= self._index, self._bank.rows.values())))
+
+    def _has(self, tx_id: TxId) -> bool:
+        return tx_id in self._bank.rows and self._bank.rows[tx_id].record.index <= self._index
+
+    def _shown(self, row: Row) -> TransferRecord:
+        currency, values = self._currencies.shown(row.currency), row.sent.values
+        if row.sent.kind is LegKind.CURRENCY:  # It shows the currency that it was to add.
+            currency = Currency(values["currency"], values["exponent"], values.get("is_default", False))
+        return row.record if currency == row.record.currency else attrs.evolve(row.record, currency=currency)
+
+    def _with_reversals(self, tx_id: TxId) -> TransferRecord:
+        record = self._shown(self._bank.rows[tx_id])
+        returned = [one for one in self._bank.reversals.get(tx_id, ()) if one.index <= self._index]
+        if not returned:
+            return record
+        ids = tuple(one.tx_id for one in returned)
+        return attrs.evolve(record, reversed=sum(one.amount for one in returned), reversals=ids)
+
+
+def first_difference(found: Iterable[object], expected: Iterable[object]) -> str | None:
+    pairs = zip_longest(found, expected, fillvalue="nothing")
+    return next((f"{one}, where the log makes it {other}" for one, other in pairs if one != other), None)
+
+
+def sums_of(accounts: Sequence[AccountRecord]) -> tuple[BalanceSum, ...]:
+    """Return the sum for each currency, in the order of their codes."""
+    currencies = sorted({account.currency for account in accounts}, key=lambda currency: currency.code)
+    balances = {currency: [one.balance for one in accounts if one.currency == currency] for currency in currencies}
+    return tuple(BalanceSum(currency, sum(each), len(each)) for currency, each in balances.items())
+
+
+def listed(rows: Iterable[TransferRecord], query: ListTransfers) -> list[TransferRecord]:
+    """Return the rows that have the kinds, the reference and the value dates that a query asks for."""
+    rows = [row for row in rows if row.kind in (query.kinds or [LegKind.TRANSFER])]
+    if query.reference:
+        rows = [row for row in rows if row.optional.get("reference") == query.reference]
+    if query.value_date_min or query.value_date_max:
+        first, last = query.value_date_min or "0000", query.value_date_max or "9999-12-31"
+        rows = [row for row in rows if first <= row.optional.get("value_date", "") <= last]
+    return rows
+
+
+def kinds_to_ask(rows: Sequence[TransferRecord]) -> list[tuple[LegKind, ...]]:
+    """Return the `kinds` of the lists that a judge reads: all kinds if there are others than transfers, and none."""
+    return [tuple(LegKind), ()] if any("kind" in row.optional for row in rows) else [()]
+
+
+def comparable(records: Iterable[TransferRecord]) -> tuple[TransferRecord, ...]:
+    """Return a ledger's rows without the values that only say how it stores `currency` and `missing`."""
+    return tuple(map(_comparable, records))
+
+
+def _comparable(record: TransferRecord) -> TransferRecord:
+    if "currency" not in record.optional and "undone" not in record.optional:
+        return record
+    values = {name: value for name, value in record.optional.items() if name not in ("currency", "undone")}
+    return attrs.evolve(record, optional=values)

@@ -1,0 +1,87 @@
+"""The rules that a request alone can break, as the judges' bank reads them in docs/guarantees.md.
+
+A node must refuse such a request before the log.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterator, Mapping
+from datetime import date
+from functools import lru_cache
+from typing import Any, Final
+
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.types import BALANCE_MAX, LegKind
+
+STATES: Final = ("open", "no-debits", "no-credits", "frozen", "closed")
+CODE: Final = re.compile(r"[A-Z][A-Z0-9]{1,11}")
+
+
+def broken_rule(transaction: Transaction) -> str | None:
+    """Return the id of a rule that makes this transaction invalid, or None if it is valid."""
+    return next((rule for rule, holds in _rules(transaction) if not holds), None)
+
+
+def _rules(transaction: Transaction) -> Iterator[tuple[str, bool]]:
+    tx_id, legs = transaction.tx_id, transaction.legs
+    yield "K5", is_id(tx_id)
+    yield "K23", len(legs) == 1 or (2 <= len(legs) <= 1_000 and len(tx_id.encode()) <= 123)
+    yield from _of_values(transaction.values)
+    for leg in legs:
+        yield "K5", leg.kind is LegKind.CURRENCY or is_customer(leg.source)
+        yield from _of_values(leg.values, may_remove=leg.kind is LegKind.UPDATE)
+        if leg.kind is LegKind.TRANSFER:
+            yield from _of_transfer(leg)
+        if leg.kind is LegKind.CURRENCY:
+            exponents = [2] if leg.values.get("is_default") else range(10)
+            yield "K27", "currency" in leg.values and leg.values.get("exponent") in exponents
+
+
+def _of_transfer(leg: Leg) -> Iterator[tuple[str, bool]]:
+    yield "K1", 1 <= leg.amount <= BALANCE_MAX
+    yield "K2", leg.source != leg.target
+    yield "K5", is_customer(leg.target)
+    if leg.values.get("up_to"):
+        yield "K29", not leg.values.get("force") and "reverses" not in leg.values
+    else:
+        yield "K29", not leg.values.get("sweep")
+
+
+def _of_values(values: Mapping[str, Any], *, may_remove: bool = False) -> Iterator[tuple[str, bool]]:
+    if not values:
+        return
+    yield "K19", _is_text(values.get("memo", ""), 256) and _is_text(values.get("reference", ""), 128)
+    yield "K20", "reverses" not in values or is_id(values["reverses"])
+    yield "K27", "currency" not in values or CODE.fullmatch(values["currency"]) is not None
+    yield "K28", "floor" not in values or values["floor"] <= values.get("ceiling", BALANCE_MAX)
+    yield "K30", values.get("state", "open") in STATES
+    for name in ("labels", "account_labels"):
+        labels = unpack_labels(values.get(name, ""))
+        yield "K32", labels_fit(labels) and (may_remove or all(labels.values()))
+        yield "K32", all(key and "=" not in key and _is_text(key + value, 512) for key, value in labels.items())
+    yield "K33", "value_date" not in values or _is_day(values["value_date"])
+
+
+def labels_fit(labels: Mapping[str, str]) -> bool:
+    return len(labels) <= 16 and sum(len((key + value).encode()) for key, value in labels.items()) <= 512
+
+
+def is_customer(account: str) -> bool:
+    return is_id(account) and not account.startswith("@")
+
+
+@lru_cache(maxsize=1_024)
+def is_id(text: str) -> bool:
+    return text != "" and _is_text(text, 128)
+
+
+def _is_text(text: str, bytes_max: int) -> bool:
+    return len(text.encode()) <= bytes_max and all(unicodedata.category(character) != "Cc" for character in text)
+
+
+def _is_day(text: str) -> bool:
+    try:
+        return date.fromisoformat(text).isoformat() == text
+    except ValueError:
+        return False

@@ -1,0 +1,122 @@
+"""Write the calls with transactions, and the reads that came with them, as words of a plan, and read them back.
+
+    submit caller=ann tx t7 memo=rent transfer a1 a2 500 up_to update a2 floor=-5 account_labels.tier=gold tx t8 ...
+    ask sums stale prefix=a system
+
+Each part of a call begins with its kind and the words that it always has. Its other values follow under the names that
+they have in proto/ledger.proto: a switch by its name alone, each label as `name.KEY=VALUE`, the rest as `name=VALUE`.
+"""
+
+from collections import deque
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.simulator.world.plans import words
+from bankd.simulator.world.plans.plan import Submit
+from bankd.simulator.world.plans.words import WordInvalid, one_of
+from bankd.types import AccountId, LegKind, TxId
+
+SWITCHES: Final = ("up_to", "sweep", "force", "exist_ok", "is_default", "system", "newest_first")
+NUMBERS: Final = ("floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent")
+LABELS: Final = ("labels", "account_labels")
+
+TEXTS: Final = ("memo", "reference", "value_date")
+SETTINGS: Final = ("floor", "ceiling", "state", "account_labels")
+# For each part of a call: the words that it always has, and the values that it may have.
+PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
+    "tx": (("TX-ID",), (*TEXTS, "labels")),
+    "transfer": (("SOURCE", "TARGET", "AMOUNT"), ("currency", "reverses", "up_to", "sweep", "force", *TEXTS)),
+    "open": (("ACCOUNT",), ("currency", *SETTINGS, "exist_ok", *TEXTS)),
+    "update": (("ACCOUNT",), (*SETTINGS, *TEXTS)),
+    "check": (("ACCOUNT",), ("balance_min", "balance_max", "available_min", "available_max", *TEXTS)),
+    "currency": (("CODE",), ("exponent", "is_default", *TEXTS)),
+}
+# The values that each question of `ask` may have.
+QUESTIONS: Final[Mapping[str, Sequence[str]]] = {
+    "transaction": ("tx_id",),
+    "currencies": (),
+    "account": ("account",),
+    "accounts": ("prefix", "labels", "system"),
+    "sums": ("prefix", "labels", "system"),
+    "rows": ("kinds", "reference", "value_date_min", "value_date_max", "newest_first"),
+}
+
+
+def submit_words(submit: Submit) -> Iterator[str]:
+    yield from value_words({"caller": submit.caller} if submit.caller else {})
+    yield from (f"unforced={words.name(account)}" for account in sorted(submit.unforced))
+    for transaction in submit.transactions:
+        yield from ("tx", words.name(transaction.tx_id), *value_words(transaction.values))
+        for leg in transaction.legs:
+            values = dict(leg.values)
+            yield leg.kind.value
+            yield words.name(values.pop("currency") if leg.kind is LegKind.CURRENCY else leg.source)
+            yield from (words.name(leg.target), str(leg.amount)) if leg.kind is LegKind.TRANSFER else ()
+            yield from value_words(values)
+
+
+def value_words(values: Mapping[str, Any]) -> Iterator[str]:
+    for name, value in values.items():
+        if name in LABELS:
+            yield from (f"{name}.{words.name(key)}={words.name(text)}" for key, text in unpack_labels(value).items())
+        else:
+            yield name if name in SWITCHES else f"{name}={value if name in NUMBERS else words.name(value)}"
+
+
+def read_submit(given: Sequence[str]) -> Submit:
+    rest = deque(given)
+    origin = _until_next_part(rest)
+    unforced = [word for word in origin if word.startswith("unforced=")]
+    caller = read_values("submit", [word for word in origin if word not in unforced], ("caller", "unforced"))
+    parts: list[tuple[TxId, list[Leg], dict[str, Any]]] = []
+    while rest:
+        kind = rest.popleft()
+        required, names = PARTS[kind]
+        if len(rest) < len(required):
+            raise WordInvalid(f"{kind} needs {' '.join(required)}")
+        fixed = [words.read_name(rest.popleft()) for _ in required]
+        values = read_values(kind, _until_next_part(rest), names)
+        if kind == "tx":
+            parts.append((TxId(fixed[0]), [], values))
+        elif parts:
+            parts[-1][1].append(_leg(LegKind(kind), fixed, values))
+        else:
+            raise WordInvalid(f"{kind} is a leg, so `tx TX-ID` must come before it")
+    transactions = tuple(Transaction(tx_id, tuple(legs), values) for tx_id, legs, values in parts)
+    accounts = frozenset(AccountId(words.read_name(word.partition("=")[2])) for word in unforced)
+    return Submit(transactions, caller.get("caller", ""), accounts)
+
+
+def _until_next_part(rest: deque[str]) -> list[str]:
+    taken = []
+    while rest and rest[0] not in PARTS:
+        taken.append(rest.popleft())
+    return taken
+
+
+def _leg(kind: LegKind, fixed: Sequence[str], values: dict[str, Any]) -> Leg:
+    if kind is LegKind.TRANSFER:
+        return Leg(kind, AccountId(fixed[0]), AccountId(fixed[1]), words.read_count(fixed[2]), values)
+    if kind is LegKind.CURRENCY:
+        return Leg(kind, values={"currency": fixed[0], **values})
+    return Leg(kind, AccountId(fixed[0]), values=values)
+
+
+def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict[str, Any]:
+    """Read the values of one part of a call, which may have those with these `names`."""
+    values: dict[str, Any] = {}
+    for word in given:
+        left, equals, text = word.partition("=")
+        name, dot, key = left.partition(".")
+        if name not in names or (name in values and name not in LABELS):
+            raise WordInvalid(f"{kind} takes no {'second ' if name in names else ''}{name!r}{one_of(names)}")
+        if (bool(dot), bool(equals)) != (name in LABELS, name not in SWITCHES) or (equals and not text):
+            form = name if name in SWITCHES else f"{name}.KEY=VALUE" if name in LABELS else f"{name}=VALUE"
+            raise WordInvalid(f"{word!r} does not have the form {form}")
+        if name in LABELS:
+            values.setdefault(name, {})[words.read_name(key)] = words.read_name(text)
+        else:
+            values[name] = name in SWITCHES or (words.read_count if name in NUMBERS else words.read_name)(text)
+    return {name: pack_labels(value) if name in LABELS else value for name, value in values.items()}

@@ -1,0 +1,142 @@
+"""Record the calls of a run as a history, for the checkers that see only what clients asked and got.
+
+Limits:
+- A history has no memos, references, value dates or labels of transactions. If a call differs from the recorded one by
+  them alone, the history says that its outcome is unknown.
+- In a run without transactions the same holds for reversals, and for a transfer that is refused as a reversal.
+- A history cannot say which accounts a caller manages. A run in which that matters has no history.
+- Of the reads, it has only balances and the outcomes of transfers.
+
+The judges check all of these instead (`judges.state.bank`).
+"""
+
+from typing import Final
+
+import attrs
+
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import (
+    AccountCreated,
+    Leg,
+    Malformed,
+    RequestConflict,
+    TransactionDone,
+    TransactionsDone,
+    TransfersDone,
+)
+from bankd.core.ledger.queries import BalanceFound, TransferFound
+from bankd.core.replica.effects import ReadDone, Result
+from bankd.errors import Refusal
+from bankd.simulator.history import records
+from bankd.simulator.history.records import Operation, Record
+from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit
+from bankd.types import AccountState, LegKind, LogIndex, Reason
+
+UNRECORDED: Final = frozenset({"memo", "reference", "value_date", "labels"})
+
+
+class HistoryRecorder:
+    """Records all calls in their order, including those without an answer."""
+
+    def __init__(self, plan: Plan) -> None:
+        submits = [operation.request for operation in plan.operations if isinstance(operation.request, Submit)]
+        self.history: list[Record] = []
+        self._is_recording = not any(submit.unforced for submit in submits)
+        self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
+        # This maps the number of a call in progress to its places in the history: one for each transaction.
+        self._places: dict[int, range] = {}
+
+    def called(self, now_ns: int, client: int, number: int, request: Request) -> None:
+        operations = self._operations(request) if self._is_recording else []
+        self._places[number] = range(len(self.history), len(self.history) + len(operations))
+        self.history += [Record(client, operation, now_ns) for operation in operations]
+
+    def answered(self, now_ns: int, number: int, result: Result | None) -> LogIndex:
+        """Record the end of a call, whose result is None if it is unknown. Return the answer's log index, or 0."""
+        places = self._places.pop(number)
+        if isinstance(result, TransactionsDone):
+            for place, outcome in zip(places, result.outcomes, strict=self._is_recording):
+                self._answer(place, now_ns, self._transacted(outcome))
+            return max(outcome.index for outcome in result.outcomes)
+        if result is None or (answer := self._result(result)) is None:
+            return LogIndex(0)
+        index = result.index if isinstance(result, TransfersDone | ReadDone) else None
+        for place in places:
+            self._answer(place, now_ns, answer, None if isinstance(answer, records.Refused) else index)
+        return index or LogIndex(0)
+
+    def _answer(self, place: int, now_ns: int, result: records.Result | None, index: LogIndex | None = None) -> None:
+        if result is not None:
+            self.history[place] = attrs.evolve(self.history[place], return_ns=now_ns, result=result, index=index)
+
+    def _operations(self, request: Request) -> list[Operation]:
+        match request:
+            case Move():
+                columns = request.tx_ids, request.sources, request.targets, request.amounts
+                reverses = () if "reverses" in self._unrecorded else request.reverses
+                return [records.Move(*columns, request.currencies, reverses)]
+            case Submit(transactions=transactions):
+                return [records.Transact(one.tx_id, tuple(map(_leg, one.legs))) for one in transactions]
+            case Ask():
+                return []
+            case _:
+                return [request]
+
+    def _result(self, result: Result) -> records.Result | None:
+        """Return what the history says of an answer, or None if it must say that the outcome is unknown."""
+        match result:
+            case Refusal(reason=reason):
+                return records.Refused(reason)
+            case Malformed():
+                return records.Refused("MALFORMED")
+            case AccountCreated(success=success, index=index, limit_exceeded=limit_exceeded):
+                return records.Opened(success, index, limit_exceeded)
+            case RequestConflict(differs=differs):
+                return records.Conflict(differs)
+            case TransfersDone():
+                return self._moved(result)
+            case ReadDone(answer=BalanceFound(balance=balance)):
+                return records.BalanceFound(balance)
+            case ReadDone(answer=TransferFound(record=row)) if row.kind is not LegKind.TRANSFER:
+                return records.Refused("NOT_A_TRANSFER")
+            case ReadDone(answer=TransferFound(record=row)):
+                fields = row.source, row.target, row.amount, row.status, row.index, row.available
+                found = records.OutcomeFound(*fields, None if row.reason == row.status.value else row.reason)
+                return None if self._is_unexplained(row.status) else found
+            case ReadDone():
+                return records.NotFound()
+            case _:
+                raise AssertionError(f"a client was answered with {result}")
+
+    def _moved(self, done: TransfersDone) -> records.Moved | None:
+        details = done.details.items()
+        differs = {row: self._recorded(detail.differs) for row, detail in details if detail.differs}
+        if not all(differs.values()) or any(map(self._is_unexplained, done.outcomes)):
+            return None
+        return records.Moved(
+            done.outcomes,
+            decided={row: detail.index for row, detail in details if detail.index != done.index},
+            available={row: detail.available for row, detail in details if detail.available is not None},
+            differs=differs,
+            reasons={row: detail.reason for row, detail in details if detail.reason is not None},
+        )
+
+    def _transacted(self, done: TransactionDone) -> records.Result | None:
+        if done.reason is not None:
+            return records.Transacted(done.reason, done.index, done.leg, done.available, done.amounts)
+        return records.Conflict(differs) if (differs := self._recorded(done.differs)) else None
+
+    def _recorded(self, fields: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(field for field in fields if field not in self._unrecorded)
+
+    def _is_unexplained(self, status: int) -> bool:
+        return status == Reason.INVALID_REVERSAL and "reverses" in self._unrecorded
+
+
+def _leg(leg: Leg) -> records.Leg:
+    values = {name: value for name, value in leg.values.items() if name not in UNRECORDED}
+    if "account_labels" in values:
+        values["account_labels"] = unpack_labels(values["account_labels"])
+    if values.get("state") in list(AccountState):
+        values["state"] = AccountState(values["state"])
+    return records.Leg(leg.kind, leg.source, leg.target, leg.amount, **values)
