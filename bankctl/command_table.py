@@ -133,9 +133,10 @@ DECIMAL_MARK: Final = Flag(
 )
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
-CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference and reverses) and have decimal amounts. JSON lines have amounts in minor units:
+CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction).
+Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON lines have amounts in minor units:
 {"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
-and a value with two possible meanings is refused.
+and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
 
 An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
@@ -280,6 +281,7 @@ COMMANDS: Final = (
             Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
             ENCODING,
             IGNORE,
+            DECIMAL_MARK,
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

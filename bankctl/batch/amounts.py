@@ -18,6 +18,7 @@ import attrs
 from bankctl.batch.layout import tidy
 from bankctl.money import SHOWN_CHARS_MAX, parse_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
+from bankd.units import format_money
 
 # The codes that each sign can stand for.
 SIGNS: Final[Mapping[str, str]] = {
@@ -30,6 +31,7 @@ SIGNS: Final[Mapping[str, str]] = {
     "R": "ZAR", "Rp": "IDR", "RM": "MYR", "KD": "KWD", "BD": "BHD",
 }  # fmt: skip
 GROUP_DIGITS: Final = 3  # between two marks that set thousands apart
+EXPONENTS: Final = range(EXPONENT_MAX + 1)
 AMOUNT_CHARS_MAX: Final = 100  # of a cell in which a sign is looked for
 
 _SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))
@@ -54,7 +56,22 @@ class Written:
     units: int
     decimals: int
     signs: tuple[str, ...] = ()  # or codes
-    exponents: range = range(EXPONENT_MAX + 1)  # of the currencies in which the number is certain
+    exponents: range = EXPONENTS  # of the currencies in which the number is certain
+
+    @classmethod
+    def of_default(cls, minor_units: int) -> "Written":
+        """Return the amount that has so many minor units in the default currency."""
+        text = format_money(minor_units)
+        return cls(text, text, minor_units, DEFAULT_CURRENCY.exponent)
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether the number has one meaning in every currency. Otherwise `ambiguity` says what to do."""
+        return self.exponents == EXPONENTS
+
+    @property
+    def ambiguity(self) -> str:
+        return ambiguous(split_signs(self.text)[0].lstrip("-−"))
 
     def minor_units(self, currency: Currency) -> int:
         """Raises ValueError: it is not an amount in this currency."""
@@ -62,7 +79,7 @@ class Written:
             if not is_sign_of(sign, currency.code):
                 raise ValueError(f"{self.text} is not in the account's currency, {name_of(currency)}")
         if currency.exponent not in self.exponents:
-            raise ValueError(ambiguous(split_signs(self.text)[0].lstrip("-−")))
+            raise ValueError(self.ambiguity)
         units = parse_money(without_zeros(self.number, currency.exponent), currency.exponent, decimal_mark="")
         return -units if self.units < 0 else units
 
@@ -92,16 +109,15 @@ class Amounts:
 
     def _with_one_meaning(self, number: str) -> tuple[str, range]:
         """Return a spelling of the number that cannot be misread, and the exponents for which that is certain."""
-        every = range(EXPONENT_MAX + 1)
         twofold = _TWO_MEANINGS.fullmatch(number)
         if twofold is None:
-            return number, every
+            return number, EXPONENTS
         mark = self.stated or self._shown_mark
         if not mark:
             raise ValueError(ambiguous(number))
         if twofold[1] == mark:
-            return f"0{number}", every if self.stated else every[GROUP_DIGITS:]
-        return number.replace(twofold[1], ""), every if self.stated else every[:1]
+            return f"0{number}", EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
+        return number.replace(twofold[1], ""), EXPONENTS if self.stated else EXPONENTS[:1]
 
     @cached_property
     def _shown_mark(self) -> str:
@@ -109,6 +125,12 @@ class Amounts:
         marks = {mark_of(split_signs(tidy(cell))[0].lstrip("-−")) for cell in self._cells()} - {""}
         marks |= {"."} if self._is_exact else set()
         return marks.pop() if len(marks) == 1 else ""
+
+
+def hundredths(units: int, decimals: int) -> int | str:
+    """Return a number in hundredths, exactly. It is a text such as "125.5" if they are not whole."""
+    whole, rest = divmod(units * 100, 10**decimals)
+    return format_money(units, decimals - 2).rstrip("0") if rest else int(whole)
 
 
 def split_signs(text: str) -> tuple[str, tuple[str, ...]]:
@@ -163,6 +185,6 @@ def without_zeros(number: str, decimals: int) -> str:
 def ambiguous(number: str) -> str:
     mark = number[-GROUP_DIGITS - 1]
     return (
-        f"{number} is ambiguous: add --decimal-mark {mark} if it has three decimals, "
-        f"or --decimal-mark {_OTHER_MARK[mark]} if it is {number.replace(mark, '')}"
+        f"{number} is ambiguous: write {number.replace(mark, '')} if {mark!r} sets thousands apart, "
+        f"else add --decimal-mark {mark}"
     )

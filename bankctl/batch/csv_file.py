@@ -8,19 +8,21 @@ Rules
 - No row may be wider than the column names, not even by an empty cell: `firm,ann,12,50,` would pay 12.00 instead
   of 12.50.
 - If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the
-  amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents.
+  amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
+  in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Cells come out as they stand in the file, with the spaces around them: what they mean is for the caller.
 """
 
 import csv
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final
 
 import attrs
 
+from bankctl.batch.amounts import GROUP_DIGITS, is_known_sign, split_signs
 from bankctl.batch.layout import Cells, Layout, find_unknown_columns, tidy, to_key, words
 
 SEPARATORS: Final = (",", ";", "\t", "|")
@@ -50,8 +52,8 @@ def csv_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator
     if wrong := find_unknown_columns([key for key in header.keys if key], layout, ignored):
         yield header.line, ValueError(wrong)
         return
-    if split := find_split_amounts(text, header, layout):
-        yield split
+    if split := find_split_amounts(text, header, layout, may_be_cents):
+        yield split[0], ValueError(split[1])
         return
     places = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
     for line, cells in csv_rows(text, header.separator):
@@ -65,7 +67,23 @@ def csv_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator
             yield line, tuple("" if place is None else cells[place] for place in places)
 
 
-def find_split_amounts(text: str, header: Header, layout: Layout) -> tuple[int, ValueError] | None:
+def find_split_thousands(text: str, layout: Layout) -> dict[int, str]:
+    """Return a line and a sentence if a comma may have cut every amount before its last three digits, or nothing."""
+    split = find_split_amounts(text, find_header(text, layout), layout, may_be_thousands)
+    return dict([split] if split else [])
+
+
+def may_be_cents(whole: str, rest: str) -> bool:
+    return _REST_OF_AMOUNT.fullmatch(rest) is not None
+
+
+def may_be_thousands(whole: str, rest: str) -> bool:
+    return rest.isdecimal() and len(whole) <= len(rest) == GROUP_DIGITS
+
+
+def find_split_amounts(
+    text: str, header: Header, layout: Layout, may_be_one: Callable[[str, str], bool]
+) -> tuple[int, str] | None:
     """One fault for the whole file if a comma may have cut every amount in two.
 
     The first ordinary row ends the search.
@@ -79,13 +97,16 @@ def find_split_amounts(text: str, header: Header, layout: Layout) -> tuple[int, 
         if line <= header.line or isinstance(cells, ValueError) or is_blank(cells[place + 1 : place + 2]):
             continue
         whole, rest = map(tidy, cells[place : place + 2])
-        if len(cells) > len(header.keys) or not (whole.isdecimal() and _REST_OF_AMOUNT.fullmatch(rest)):
+        (whole, _), (rest, signs) = split_signs(whole), split_signs(rest)
+        is_amount = whole.isdecimal() and may_be_one(whole, rest) and all(map(is_known_sign, signs))
+        if len(cells) > len(header.keys) or not is_amount or (signs and not tidy(cells[place + 1]).startswith(rest)):
             return None
         found.append((line, whole, rest))
-    if not found or counts_up([rest for _, _, rest in found]):
+    rests = [rest for _, _, rest in found]
+    if not found or counts_up([*dict.fromkeys(rests)] if following[0] == "transaction" else rests):
         return None
     line, whole, rest = found[0]
-    return line, ValueError(f"{layout.money}: {split_sentence(whole, rest)}")
+    return line, f"{layout.money}: {split_sentence(whole, rest)}"
 
 
 def counts_up(digits: Sequence[str]) -> bool:

@@ -83,7 +83,7 @@ def to_cells(value: object, layout: Layout, ignored: Collection[str]) -> Cells |
             return ValueError(wrong)
         value = dict(zip(keys, value.values(), strict=True))
     missing = [column for column in layout.required if column not in value]
-    if missing:
+    if missing and not layout.has_recorded_ids:  # a recorded row of another kind has no accounts and no amount
         return ValueError(f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing")
     if isinstance(tx_id := value.get("tx_id"), str) and not tx_id.strip() and not layout.has_recorded_ids:
         return ValueError("tx_id: is empty, as if a variable were unset (leave it out where there is none)")

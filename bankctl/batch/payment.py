@@ -5,25 +5,47 @@ therefore also keeps it as it was typed. Before anything is sent, `ids` asks the
 exists as typed.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 import attrs
 
+from bankctl.batch.amounts import Written
 from bankctl.batch.layout import Layout
-from bankd.core.columns import BY_NAME, NO_VALUES, Values
+from bankd.core.columns import BY_NAME, NO_VALUES, OF_LEGS, OPTIONAL, STORED, Kind, Values
+from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
+from bankd.types import DEFAULT_CURRENCY, Currency, frozen
 
 REQUIRED: Final = ("from", "to", "amount")
-COLUMNS: Final = (*REQUIRED, "tx_id", *BY_NAME)
+AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Kind.CODE)  # sent as the file has them
+DETAILS: Final = ("currency", "value_date", "labels", "transaction")
+COLUMNS: Final = (*REQUIRED, "tx_id", *(column.name for column in AS_WRITTEN), *DETAILS)
 PAYMENTS: Final = Layout(COLUMNS, REQUIRED, "amount", "a payment")
-# What `bankctl export`, `watch` and `history` write: what became of each row, and then what batches do not need.
+# What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
+RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
 RECORDED: Final = Layout(
-    (*COLUMNS, "status", "change", "position", "time", "balance", "index", "available", "missing"),
+    (*COLUMNS, *RECORD_ONLY, "reason", "account", *(one.name for one in OF_LEGS if one.name not in DETAILS)),
     REQUIRED,
     "amount",
     "a change",
     has_recorded_ids=True,
 )
+
+
+@attrs.frozen
+class Fault:
+    line: int
+    sentence: str
+
+
+class BatchInvalid(Exception):
+    """The file cannot be sent. Nothing has happened yet. A `warning` is about correcting the file."""
+
+    def __init__(self, faults: list[Fault]) -> None:
+        super().__init__(f"{len(faults)} faults")
+        self.faults = faults
+        self.warning = ""
 
 
 @attrs.frozen
@@ -35,25 +57,60 @@ class Typed:
     tx_id: str
 
 
-@attrs.frozen
+@frozen
 class Payment:
-    """A row that can be sent. `typed` and `former` are set where they differ from the values here."""
+    """A row that can be sent. `typed` and `former` are set where they differ from the values here.
+
+    Until `currencies` has asked the ledger, a decimal amount is taken to be in the default currency.
+    """
 
     number: int  # the first payment is 1
     line: int
     source: str
     target: str
-    amount: int
-    tx_id: str  # empty: the file names none
+    amount: int  # in minor units of `currency`
+    id_amount: int | str  # as it counts for computed ids
+    tx_id: str  # empty: the file names none. A leg has the id of its transaction
     typed: Typed | None
-    optional: Values = NO_VALUES
+    optional: Values = NO_VALUES  # of the columns AS_WRITTEN
     is_recorded: bool = False  # the row is a transfer that a bank has made, as `bankctl export` writes it
+    written: Written | None = None  # a decimal amount that is more than digits with at most two decimals
+    named_currency: str = ""
+    value_date: str = ""
+    labels: str = ""  # packed (`core.labels`)
+    transaction: str = ""  # the value that groups it with other rows
+    leg: int = 0  # its place in a transaction of several legs, from 1 on; otherwise 0
+    legs: int = 0
+    named_exponent: int | None = None
+    doubt: str = ""  # a fault, unless the currency has two decimals
+    currency: Currency = DEFAULT_CURRENCY
     former: "Payment | None" = None  # the same row in the former reading (`reading`)
+
+    @property
+    def row_id(self) -> str:
+        """The id under which the ledger records a payment whose file names one."""
+        return f"{self.tx_id}#{self.leg}" if self.leg else self.tx_id
+
+    @property
+    def names_other_currency(self) -> bool:
+        """Whether the row shows that its currency may not be the default one."""
+        written = self.written
+        return bool(
+            self.named_currency or (written and (written.signs or written.decimals > DEFAULT_CURRENCY.exponent))
+        )
 
     @property
     def reverses(self) -> str:
         """The id of the transfer whose money this payment returns, or "" if it is no reversal."""
         return str(self.optional.get("reverses", ""))
+
+
+def labels_fault(labels: Mapping[str, str]) -> str | None:
+    """Return why the ledger would refuse these labels, or None."""
+    if empty := [key for key, value in labels.items() if not value]:
+        return f"labels: {empty[0]!r} has no value"
+    refusal = validate_value(STORED["labels"], pack_labels(labels))
+    return f"labels: {refusal.message}" if refusal else None
 
 
 def fault_of(payment: Payment) -> str | None:

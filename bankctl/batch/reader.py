@@ -2,15 +2,12 @@
 
 Every row is checked before anything is sent, and every fault is reported with its line and column.
 
-A CSV file names its columns (from, to, amount, and optionally tx_id and the optional columns of a transfer), and has
-decimal amounts, as people write them. JSON lines hold objects with the same keys, and amounts in minor units, as
-programs write them.
+A CSV file names its columns (`payment.COLUMNS`), and has decimal amounts, as people write them. JSON lines hold objects
+with the same keys, and amounts in minor units, as programs write them. What depends on the currency of an account is
+checked later, in `currencies`.
 
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
 payments, or a fault. A value that has two possible meanings is a fault.
-
-In a file that `bankctl export`, `watch` or `history` wrote, the payments are the transfers that moved money. They keep
-their ids and accounts.
 
 Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes about 600 bytes for each row.
 """
@@ -22,56 +19,62 @@ from typing import Final, TypeVar
 
 import attrs
 
-from bankctl.batch.csv_file import column_names, csv_records, find_header
+from bankctl.batch.amounts import Amounts, Written, hundredths
+from bankctl.batch.cells import read_date, read_labels
+from bankctl.batch.csv_file import csv_records, find_header, find_split_thousands
 from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Cells, Layout, tidy, to_key
-from bankctl.batch.payment import COLUMNS, PAYMENTS, RECORDED, REQUIRED, Payment, Typed, fault_of
+from bankctl.batch.payment import (
+    AS_WRITTEN,
+    COLUMNS,
+    DETAILS,
+    PAYMENTS,
+    RECORDED,
+    REQUIRED,
+    Payment,
+    Typed,
+    fault_of,
+    labels_fault,
+)
+from bankctl.batch.payment import BatchInvalid as BatchInvalid
+from bankctl.batch.payment import Fault as Fault
 from bankctl.batch.reading import Reading
+from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of
+from bankctl.batch.transactions import number_legs
 from bankctl.money import parse_amount
 from bankd.client.core.transfers import columns_of
-from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, Column, Kind
-from bankd.core.ledger.validation import rows_well_formed
+from bankd.core.columns import NO_VALUES, Column, Kind
+from bankd.core.labels import pack_labels
+from bankd.core.ledger.validation import ids_well_formed, rows_well_formed
 from bankd.textfile import MARKS, NotText, decode
-from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, TransferStatus
+from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
 T = TypeVar("T")
 
 FILE_BYTES_MAX: Final = 512 * 1024 * 1024  # ten million payments
-RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
-_JSON_RECORD: Final = re.compile(
-    r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
-)
-_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
 CHECKED_ROWS: Final = 8192  # in one step
-WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
-_OUTCOMES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
-
-
-@attrs.frozen
-class Fault:
-    line: int
-    sentence: str
-
-
-class BatchInvalid(Exception):
-    """The file cannot be sent. Nothing has happened yet."""
-
-    def __init__(self, faults: list[Fault]) -> None:
-        super().__init__(f"{len(faults)} faults")
-        self.faults = faults
+_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
+_ORDINARY_AMOUNT: Final = re.compile(r"[0-9]{1,16}(?:[.,][0-9]{1,2})?")
+_FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
 
 
 def read_batch(
-    content: bytes, file_format: str, *, code_page: str | None = None, ignored: Collection[str] = ()
+    content: bytes,
+    file_format: str,
+    *,
+    code_page: str | None = None,
+    ignored: Collection[str] = (),
+    decimal_mark: str = "",
 ) -> list[Payment]:
     """Return all payments of the file.
 
-    `code_page` is the encoding of a file that is not Unicode. `ignored` names the columns to skip.
+    `code_page` is the encoding of a file that is not Unicode. `ignored` names the columns to skip. `decimal_mark` is
+    the one that the user stated.
 
     Raises:
       BatchInvalid: with every fault that was found.
     """
-    return read_content(content, code_page, lambda text: read_text(text, file_format, ignored), is_ascii)
+    return read_content(content, code_page, lambda text: read_text(text, file_format, ignored, decimal_mark), is_ascii)
 
 
 def read_content(
@@ -115,7 +118,7 @@ def ignored_options(
             yield f"--ignore {name} has no effect: the file has no such column"
 
 
-def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Payment]:
+def read_text(text: str, file_format: str, ignored: Collection[str], decimal_mark: str) -> list[Payment]:
     """Raises BatchInvalid."""
     is_csv = file_format == "csv"
     records = csv_records if is_csv else json_records
@@ -126,65 +129,65 @@ def read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Pay
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout, reading = RECORDED if is_recorded else PAYMENTS, Reading(is_csv, is_exact=is_recorded)
     former = reading.former(text)
-    ignored_texts = {name for name in BY_NAME if name in ignored}
+    amounts = Amounts(lambda: amount_cells(text, layout, ignored), stated=decimal_mark, is_exact=is_recorded)
+    skipped = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
+    unpaid_ids: set[str] = set()
     for line, cells in records(text, layout, ignored):
         try:
             if isinstance(cells, ValueError):
                 raise cells
-            if is_recorded:
-                if not has_moved_money(cells):
-                    continue
-                cells = cells[: len(COLUMNS)]
-            if ignored_texts:
-                cells = [None if name in ignored_texts else cell for name, cell in zip(COLUMNS, cells, strict=True)]
-            payment = to_payment(len(payments) + 1, line, cells, reading)
-            payments.append(with_former(payment, cells, former) if former else payment)
+            record = record_of(cells) if is_recorded else None
+            if record is not None and not has_moved_money(record):
+                unpaid_ids.add(reading.value(str(record.get("tx_id", ""))))
+                continue
+            if skipped or is_recorded:
+                cells = [None if name in skipped else cell for name, cell in zip(COLUMNS, cells, strict=False)]
+            payment = to_payment(len(payments) + 1, line, cells, reading, amounts)
+            payment = with_former(payment, cells, former, amounts) if former else payment
+            if record is not None:
+                payment = as_recorded(payment, record, keeps_transactions="transaction" not in skipped)
+            payments.append(payment)
         except ValueError as error:
             faults.append(Fault(line, str(error)))
+    if is_recorded and not faults:  # a faulty row may be the leg that is lacking
+        faults += incomplete(payments, unpaid_ids)
+    faults += number_legs(payments)
     faults += check(payments)
     if faults:
-        raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
+        raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line))
+    if is_csv and (doubt := find_split_thousands(text, layout)):
+        return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
     return payments
 
 
-def has_records(text: str, *, is_csv: bool) -> bool:
-    """Whether the file has what the ledger recorded, also if a line was put above it or columns were removed.
+def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
+    """Yield the amounts with two meanings, unless other rows show that the file is not just in the default currency.
 
-    Files of payments can have a `status` too, with other words in it.
+    They are listed with the faults of a file that is refused before the ledger is asked for its currencies.
     """
-    if not is_csv:
-        return _JSON_RECORD.search(text) is not None
-    found = set(column_names(text, RECORDED)).intersection(RECORDED.columns[len(COLUMNS) :])
-    return (
-        len(found) >= RECORDED_COLUMNS_MIN
-        or ("status" in found and "COMMITTED_" in text)
-        or ("change" in found and "account opened" in text)
-    )
+    twofold = {
+        row.number: Fault(row.line, f"amount: {row.written.ambiguity}")
+        for row in payments
+        if row.written and not (row.written.is_certain or row.written.signs or row.named_currency)
+    }
+    if not any(row.names_other_currency for row in payments if row.number not in twofold):
+        yield from twofold.values()
 
 
-def has_moved_money(cells: Cells) -> bool:
-    """Return whether this row of `RECORDED` is a payment between two accounts.
-
-    Raises ValueError if the row has no status or no id.
-    """
-    if cells[0] == OPENING_ACCOUNT:
-        return False
-    tx_id, status = cells[len(REQUIRED)], cells[len(COLUMNS)]
-    if status not in _OUTCOMES:
-        raise ValueError(f"status: {status or ''!r} does not say whether money moved ({WRITE_AGAIN})")
-    if not tx_id:
-        raise ValueError(f"tx_id: is missing, and each recorded transfer has one ({WRITE_AGAIN})")
-    return status == TransferStatus.COMMITTED_OK.name
+def amount_cells(text: str, layout: Layout, ignored: Collection[str]) -> Iterator[str]:
+    return (str(cells[2]) for _, cells in csv_records(text, layout, ignored) if not isinstance(cells, ValueError))
 
 
 def is_ascii(payment: Payment) -> bool:
+    """The sign of a currency may be any character: if it is read wrongly, it does not fit the account."""
     typed = payment.typed or payment
-    return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *map(str, payment.optional.values()))))
+    texts = (payment.labels, payment.transaction, *map(str, payment.optional.values()))
+    return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *texts)))
 
 
-def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Payment:
+def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: Amounts) -> Payment:
     """Raises ValueError: a cell has another type, or is not what its column says."""
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
@@ -194,20 +197,65 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading) -> Paymen
     typed = None if meant == (source, target, tx_id) else Typed(source, target, tx_id)
     optional = {
         column.name: value
-        for column, cell in zip(OPTIONAL, cells[4:], strict=True)
+        for column, cell in zip(AS_WRITTEN, cells[4:_FIRST_DETAIL], strict=True)
         if cell is not None and (value := to_value(column, cell, reading))
-    }
-    amount = csv_amount(cells[2]) if reading.is_csv else json_amount(cells[2])
-    return Payment(number, line, *meant[:2], amount, meant[2], typed, optional or NO_VALUES, reading.is_exact)
+    } or NO_VALUES
+    amount, written = csv_amount(cells[2], amounts) if reading.is_csv else (json_amount(cells[2]), None)
+    id_amount = hundredths(written.units, written.decimals) if written else amount
+    details = to_details(cells[_FIRST_DETAIL:], reading)
+    return Payment(
+        number,
+        line,
+        meant[0],
+        meant[1],
+        amount,
+        id_amount,
+        meant[2],
+        typed,
+        optional,
+        reading.is_exact,
+        written,
+        *details,
+    )
 
 
-def with_former(payment: Payment, cells: Cells, reading: Reading) -> Payment:
+def to_details(cells: Cells, reading: Reading) -> tuple[str, str, str, str]:
+    """Return the values of the columns DETAILS. Raises ValueError."""
+    if cells.count(None) + cells.count("") == len(DETAILS):
+        return "", "", "", ""
+    currency, value_date, labels, transaction = ("" if cell is None else cell for cell in cells)
+    try:
+        day = read_date(value_date)
+    except ValueError as error:
+        raise ValueError(f"value_date: {error}") from None
+    return tidy(to_text("currency", currency)).upper(), day, to_labels(labels, reading), to_group(transaction, reading)
+
+
+def to_labels(cell: object, reading: Reading) -> str:
+    try:
+        labels = read_labels(reading.value(cell) if isinstance(cell, str) else cell, is_exact=reading.is_exact)
+    except ValueError as error:
+        raise ValueError(f"labels: {error}") from None
+    if labels and (sentence := labels_fault(labels)):
+        raise ValueError(sentence)
+    return pack_labels(labels)
+
+
+def to_group(cell: object, reading: Reading) -> str:
+    """In JSON, transactions may be numbered with numbers."""
+    value = reading.value(str(cell) if type(cell) is int else to_text("transaction", cell))
+    if value and not ids_well_formed((value,)):
+        raise ValueError(f"transaction: must be at most {ID_BYTES_MAX} bytes of UTF-8 without control characters")
+    return value
+
+
+def with_former(payment: Payment, cells: Cells, reading: Reading, amounts: Amounts) -> Payment:
     """Return the payment with its former reading, if that differs."""
     is_tidy = tidy(payment.source) == payment.source and tidy(payment.target) == payment.target
-    if is_tidy and "'" not in "".join(map(str, cells)):  # most rows are done here, without being read twice
+    if is_tidy and "'" not in "".join(map(str, cells[:_FIRST_DETAIL])):  # most rows are not read twice
         return payment
     try:
-        former = to_payment(payment.number, payment.line, cells, reading)
+        former = to_payment(payment.number, payment.line, cells, reading, amounts)
     except ValueError:  # the file was refused, so nothing of it is on record
         return payment
     return payment if former == payment else attrs.evolve(payment, former=former)
@@ -228,12 +276,18 @@ def to_text(column: str, cell: object) -> str:
     return cell
 
 
-def csv_amount(cell: object) -> int:
+def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
+    """Return the minor units as if the currency were the default one, and what the real currency must know besides."""
     assert isinstance(cell, str), "CSV cells are text"
     try:
-        return parse_amount(tidy(cell))
+        if not amounts.stated and _ORDINARY_AMOUNT.fullmatch(cell):
+            return parse_amount(cell), None
+        written = amounts.read(cell)
+        if not written.units:
+            raise ValueError(f"{written.text} moves nothing")
     except ValueError as error:
         raise ValueError(f"amount: {error}") from None
+    return min(max(written.units * 100 // 10**written.decimals, 1), BALANCE_MAX), written
 
 
 def json_amount(cell: object) -> int:
@@ -256,13 +310,21 @@ def check(payments: Sequence[Payment]) -> Iterator[Fault]:
         columns = columns_of(ids, sources, *others)
         if not rows_well_formed(columns):  # fast, and says no more
             yield from (Fault(row.line, sentence) for row in rows if (sentence := fault_of(row)))
-    written = [payment.tx_id for payment in payments if payment.tx_id]
-    if len(set(written)) < len(written):
-        first_with_id: dict[str, Payment] = {}
-        for payment in payments:
-            if payment.tx_id and (first := first_with_id.setdefault(payment.tx_id, payment)) is not payment:
+    written = [payment.row_id for payment in payments if payment.tx_id]
+    if len(set(written)) < len(written) or any(payment.legs for payment in payments):
+        yield from repeated_ids(payments)
+
+
+def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
+    """A leg takes its own id, and together with the other legs that of its transaction."""
+    owners: dict[str, Payment] = {}
+    for payment in payments:
+        for tx_id in dict.fromkeys((payment.tx_id, payment.row_id)) if payment.tx_id else ():
+            first = owners.setdefault(tx_id, payment)
+            is_shared = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
+            if first is not payment and not is_shared:
                 place = f"payment {first.number}" if first.line == payment.line else f"line {first.line}"
                 yield Fault(
-                    payment.line,
-                    f"tx_id: {payment.tx_id!r} is already the id of {place}, and each transfer needs its own",
+                    payment.line, f"tx_id: {tx_id!r} is already the id of {place}, and each transfer needs its own"
                 )
+                break

@@ -4,7 +4,7 @@ Invariant: each row is counted, in doubt, or not sent, and `CommandContext.reach
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 import attrs
@@ -36,13 +36,17 @@ IN_DOUBT: Final = Refusal(
 
 
 class Tally:
-    """The outcomes of the `rows` rows of a file. `go_on` says how to continue with it."""
+    """The outcomes of the `rows` rows of a file. `go_on` says how to continue with it.
 
-    def __init__(self, context: CommandContext, file: str, rows: int, go_on: str) -> None:
+    Rows that have one outcome together count as one. `size` then begins the summary, in place of their number.
+    """
+
+    def __init__(self, context: CommandContext, file: str, rows: int, go_on: str, *, size: str = "") -> None:
         self.is_interrupted = False
         self._context = context
         self._file = file
         self._rows = rows
+        self._size = size or f"{rows} rows"
         self._go_on = go_on
         self._counts: Counter[str] = Counter()
         self._exit = Exit.OK
@@ -55,10 +59,14 @@ class Tally:
         return not self.is_interrupted and self._exit in CONTINUES_AFTER
 
     def chunks(self, rows: Sequence[T]) -> Iterator[tuple[int, Sequence[T]]]:
-        """Yield the rows that are sent together, with the position of the first. The progress is shown until `add`."""
-        for start in range(0, len(rows), CHUNK_ROWS):
+        """Yield the rows that are sent together, with the position of the first."""
+        return self.shown((start, rows[start : start + CHUNK_ROWS]) for start in range(0, len(rows), CHUNK_ROWS))
+
+    def shown(self, chunks: Iterable[T]) -> Iterator[T]:
+        """Yield each chunk. The progress is shown until `add`."""
+        for chunk in chunks:
             self._progress.show()
-            yield start, rows[start : start + CHUNK_ROWS]
+            yield chunk
             self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def sending(self, rows: int) -> None:
@@ -102,7 +110,7 @@ class Tally:
 
     def _summary(self, counts: Counter[str]) -> str:
         parts = ", ".join(f"{count} {words}" for words, count in counts.items())
-        return f"{self._rows} rows: {parts or 'nothing to do'}"
+        return f"{self._size}: {parts or 'nothing to do'}"
 
 
 def error_words(reason: str) -> str:

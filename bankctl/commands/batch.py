@@ -1,25 +1,29 @@
 """`batch`: many transfers from a file, one result line each.
 
-All rows are checked first. Then the ledger is asked what `ids` must know, and the rows are sent. Sending the same file
-again continues where it stopped, because every row keeps its id. The exit code is that of the worst row.
+All rows are checked first. Then the ledger is asked what the `plan` must know, and the rows are sent. Sending the same
+file again continues where it stopped, because every row keeps its id. The exit code is that of the worst row.
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from bankctl.batch.ids import former_payments, ids_from_payments, requests_for
-from bankctl.batch.payment import PAYMENTS, Payment
-from bankctl.batch.reader import FILE_BYTES_MAX, BatchInvalid, ignored_options, read_batch
-from bankctl.batch.sender import COLUMNS, DAY_CHARS, Prepared, Sending, line_of
+from bankctl.batch.computed_ids import HASHED, refuse_ignored_columns
+from bankctl.batch.payment import PAYMENTS, BatchInvalid, Payment
+from bankctl.batch.plan import Plan, make_plan, unchecked_plan
+from bankctl.batch.reader import FILE_BYTES_MAX, ignored_options, read_batch
+from bankctl.batch.recorded import split_warning
+from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
+from bankctl.batch.sender import Prepared, Sending
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.errors import CommandFailed, Failure, Reached, usage
 from bankctl.lookups import Lookups
 from bankctl.printing.output import Listing
-from bankd.client import TransferRequest
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Code, Exit, Unavailable
 from bankd.types import ReadMode
@@ -37,14 +41,27 @@ def batch(
     run: str | None,
     encoding: str | None,
     ignore: tuple[str, ...],
+    decimal_mark: str | None,
     dry_run: bool,
     read: ReadMode,
 ) -> Exit:
-    content = read_file(context, file)
+    content, form = read_file(context, file), form_of(file, format)
+    read_content = partial(read_batch, content, form, code_page=encoding, decimal_mark=decimal_mark or "")
+
+    def plan_with(ledger: Lookups) -> Plan:
+        refuse_ignored_columns(
+            payments, with_ignored(lambda ignored: read_content(ignored=ignored), ignore), run, ledger
+        )
+        return make_plan(payments, content, run, ledger, is_csv=form == "csv")
+
     try:
-        payments = read_batch(content, form_of(file, format), code_page=encoding, ignored=ignore)
-        for sentence in ignored_options(content, form_of(file, format), PAYMENTS, encoding, ignore):
+        payments = read_content(ignored=ignore)
+        for sentence in ignored_options(content, form, PAYMENTS, encoding, ignore):
             context.printer.warn(sentence)
+        if decimal_mark and form != "csv":
+            context.printer.warn("--decimal-mark is ignored: amounts in JSON are minor units")
+        if "transaction" not in ignore and (warning := split_warning(payments)):
+            context.printer.warn(warning)
         names_ids = any(payment.tx_id for payment in payments)
         names_no_ids = any(not payment.tx_id for payment in payments)
         if run and payments and not names_no_ids:
@@ -54,20 +71,20 @@ def batch(
 
             as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
             # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
-            requests = requests_for(payments, content, run, Lookups(context, at_least=as_of.index))
+            plan = plan_with(Lookups(context, at_least=as_of.index))
         else:
-            prepared = prepare(context, payments, content, run)
+            prepared = prepare(context, plan_with, payments, run)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
-    del content, payments  # as large as the requests that were made of them
     if dry_run:
-        return dry.dry_run(context, requests, as_of, names_ids=names_ids)
-    tally = Tally(context, file, len(prepared.requests), how_to_go_on(run))
+        return dry.dry_run(context, plan, as_of, names_ids=names_ids)
+    plan = prepared.plan
+    tally = Tally(context, file, plan.step_count, how_to_go_on(run), size=plan.size)
     sending = Sending(context, prepared, tally)
-    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of))
+    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of, is_wide=plan.is_wide))
     code = tally.finish()
-    for advice in advices(sending, names_ids=names_ids, names_no_ids=names_no_ids):
-        context.printer.note(advice)
+    for note in (*sending.sums.lines(), *advices(sending, names_ids=names_ids, names_no_ids=names_no_ids)):
+        context.printer.note(note)
     return code
 
 
@@ -97,23 +114,38 @@ def form_of(file: str, format: str | None) -> str:
     return form
 
 
-def prepare(context: CommandContext, payments: Sequence[Payment], content: bytes, run: str | None) -> Prepared:
-    """Ask the ledger what must be known before the first row is sent. Raises BatchInvalid."""
-    ledger = Lookups(context)
-    failure: BankError
+def with_ignored(
+    read: Callable[[Sequence[str]], list[Payment]], ignore: Sequence[str]
+) -> dict[tuple[str, ...], list[Payment]]:
+    """Read the file with the ignored columns that change its ids: with all of them, and with its transactions alone."""
+    hashed = tuple(name for name in HASHED if name in ignore)
+    fuller = {}
+    for columns in filter(None, dict.fromkeys([hashed, tuple({"transaction"}.intersection(hashed))])):
+        with suppress(BatchInvalid):  # so it was never sent
+            fuller[columns] = read([name for name in ignore if name not in columns])
+    return fuller
+
+
+def prepare(
+    context: CommandContext, plan_with: Callable[[Lookups], Plan], payments: Sequence[Payment], run: str | None
+) -> Prepared:
+    """Ask the ledger what must be known before the first row is sent.
+
+    If it cannot be asked, the rows are listed as not sent. But an amount that is evidently in another currency cannot
+    be shown then, so the error is raised.
+
+    Raises:
+      BatchInvalid: the file cannot be sent.
+    """
     try:
-        requests = requests_for(payments, content, run, ledger)
-        return Prepared(requests, context.last_index() if requests else 0)
-    except BankError as error:
-        failure = error
-    except CommandFailed:  # the time is up
-        failure = Unavailable(NOT_SENT)
-    ids = ids_from_payments(former_payments(payments), run)
-    requests = [
-        TransferRequest(row.source, row.target, row.amount, row.tx_id or own_id, **row.optional)
-        for row, own_id in zip(payments, ids, strict=True)
-    ]
-    return Prepared(requests, 0, failure)
+        return Prepared(plan_with(Lookups(context)), context.last_index() if payments else 0)
+    except (BankError, CommandFailed) as error:  # the latter: the time is up
+        if any(row.names_other_currency for row in payments):
+            context.reached = Reached("nothing was sent", how_to_go_on(run))
+            raise
+        return Prepared(
+            unchecked_plan(payments, run), 0, error if isinstance(error, BankError) else Unavailable(NOT_SENT)
+        )
 
 
 def refuse_file(context: CommandContext, file: str, error: BatchInvalid) -> CommandFailed:
@@ -126,9 +158,9 @@ def refuse_file(context: CommandContext, file: str, error: BatchInvalid) -> Comm
         f"line {line}": "; ".join(fault.sentence for fault in in_line)
         for line, in_line in groupby(error.faults, key=lambda fault: fault.line)
     }
-    count = len(error.faults)
+    count, hint = len(error.faults), "; ".join(filter(None, ("nothing was sent", error.warning)))
     message = f"{count} {'row' if count == 1 else 'rows'} of {file} cannot be sent"
-    failure = Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, "nothing was sent", metadata=faults)
+    failure = Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, hint, metadata=faults)
     return CommandFailed(failure)
 
 
@@ -144,10 +176,10 @@ def advices(sending: Sending, *, names_ids: bool, names_no_ids: bool) -> Iterato
     """
     new_run = "name a new run with --run NAME" if names_no_ids else ""
     all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
-    if sending.repeated == sending.rows > 0:
+    if sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
         yield f"warning: nothing was paid now: these payments were made on {day} (to pay them again, {all_again})"
-    elif sending.refused == sending.rows > 0:
+    elif sending.refused == sending.steps > 0:
         yield f"note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, {all_again})"  # noqa: E501
     elif sending.refused:
         own_file = "send them alone, in a file of their own" if names_no_ids else ""

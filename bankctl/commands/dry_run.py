@@ -12,10 +12,11 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.sender import DAY_CHARS, FIRST_COLUMNS, numbered_row
+from bankctl.batch.plan import Plan
+from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, rows_of
 from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
-from bankctl.errors import exit_code, refusal
+from bankctl.errors import exit_code, refusal, usage
 from bankctl.lookups import Lookups
 from bankctl.outcomes import optional_columns, outcome
 from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
@@ -49,17 +50,20 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
-def dry_run(context: CommandContext, requests: Sequence[TransferRequest], as_of: AsOf, *, names_ids: bool) -> Exit:
+def dry_run(context: CommandContext, plan: Plan, as_of: AsOf, *, names_ids: bool) -> Exit:
     """Return what the batch would end with. `names_ids`: whether the file has ids of its own."""
+    requests = plan.requests
+    if plan.needs_transactions or any(request.currency for request in requests):
+        raise usage("a dry run cannot decide transactions or other currencies", "nothing was sent")
     refuse_later_fields(context, requests)
     results = decide(context, requests, as_of.index, names_ids=names_ids) if requests else []
     counts: Counter[str] = Counter()
 
     def rows() -> Iterator[Row]:
-        for number, transfer in enumerate(results, 1):
+        for step, transfer in zip(plan.steps(), results, strict=True):
             text, kind = words_of(transfer)
             counts[kind] += 1
-            row = numbered_row(number, transfer, transfer.missing, is_repeated=transfer.repeated)
+            [row] = rows_of(step, transfer, {}, is_repeated=transfer.repeated)
             new = {} if transfer.repeated else {"index": None, "time": None}
             yield {**row, **new, "words": text}
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bankctl.batch.ids import ids_from_payments
+from bankctl.batch.computed_ids import Ids
 from bankctl.batch.reader import BatchInvalid, read_batch
 
 CLEAN = """\
@@ -126,7 +126,8 @@ def test_a_code_page_does_not_matter_where_no_account_and_no_id_depends_on_it():
 def test_ids_are_the_same_in_every_form_and_in_any_order():
     def own_ids(content, form="csv"):
         payments = read_batch(content.encode(), form)
-        return dict(zip([row.source for row in payments], ids_from_payments(payments, None), strict=True))
+        ids = Ids(payments, None)
+        return {row.source: ids[place] for place, row in enumerate(payments)}
 
     clean = own_ids(CLEAN)
     assert len(set(clean.values())) == 3
@@ -157,7 +158,7 @@ CSV_FAULTS = [
     ("a,b,1.00\n", 1, "the column names must say from, to and amount"),
     ("from,amount\na,1.00\n", 1, "the column names must say from, to and amount: to missing (found from, amount)"),
     ("from,to,amount,To\n", 1, "to appears twice"),
-    ("from,to,amount,currency,date\n", 1, "unknown columns 'currency', 'date'"),
+    ("from,to,amount,unit,date\n", 1, "unknown columns 'unit', 'date'"),
     (f"a,b,1.00\n{HEAD}", 1, "a payment cannot stand above the column names, which are in line 2"),
     (
         f"{HEAD}a,b,1,250\n",
@@ -179,7 +180,7 @@ CSV_FAULTS = [
     (f"{HEAD}a,b,1.25E+03\n", 2, "amount: 1.25E+03 is in scientific notation"),
     (f"{HEAD}1.23457E+15,b,1\n", 2, "1.23457E+15 is a number that a spreadsheet has shortened"),
     ("from;to;amount;tx_id\na;b;1;1,2E+11\n", 2, "1,2E+11 is a number that a spreadsheet has shortened"),
-    (f"{HEAD}a,b,€12\n", 2, "amount: '€12' is not an amount"),
+    (f"{HEAD}a,b,12%\n", 2, "amount: '12%' is not an amount"),
     (f"{HEAD}a,b,\n", 2, "amount: an amount is missing"),
     (f"{HEAD}a,b\n", 2, "2 fields, and 3 columns"),
     (f"{HEAD}a,a,1\n", 2, "to: 'a' is also the account that pays"),

@@ -119,6 +119,7 @@ EFFECTS = {
     "batch pay.csv [--run may]": "id batch-may-",
     "batch old.csv [--encoding cp1252]": "memo café",
     "batch memo.csv [--ignore memo]": "memo rent",
+    "batch pay.csv [--decimal-mark ,]": "as --decimal-mark says",
     "batch pay.csv [--dry-run]": "sent [1]",
     "cluster health --timeout 9s [--wait]": "waiting for",
     "cluster top --count 2 [--interval 7s]": "slept [7.0]",

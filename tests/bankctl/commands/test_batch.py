@@ -389,7 +389,7 @@ def test_the_first_and_the_last_id_tell_that_none_had_a_space():
             return {}
 
     content = many_rows(100)
-    requests_for(read_batch(content, "csv"), content, None, EmptyLedger())
+    requests_for(read_batch(content, "csv"), lambda row: (row.source, row.target), content, None, EmptyLedger())
     assert sorted(asked) == [" t1", " t100"]
 
 

@@ -1,0 +1,95 @@
+"""Give each payment the currency of its accounts, and its amount in the minor units of that currency.
+
+A bank with one currency is asked one question, and none about its accounts.
+
+If only one account of a row exists, its currency counts. If neither does, the row must name its currency, unless the
+bank has only one. The ledger then refuses the row. The request names the currency that the amount was read in, so an
+account that is opened in the meantime cannot get an amount with the wrong decimals.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Protocol
+
+import attrs
+
+from bankctl.batch.amounts import Written, name_of
+from bankctl.batch.layout import words
+from bankctl.batch.payment import BatchInvalid, Fault, Payment
+from bankd.types import DEFAULT_CURRENCY, Currency
+
+Accounts = Callable[[Payment], tuple[str, str]]  # the source and the target, as the ledger calls them
+
+
+class Currencies(Protocol):
+    """Each raises BankError: then nothing is sent."""
+
+    def currencies(self) -> Sequence[Currency]:
+        """All that the bank has, the default one first."""
+
+    def currencies_of(self, names: Collection[str]) -> Mapping[str, Currency]:
+        """That of each account that exists."""
+
+
+def in_currencies(
+    payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, is_csv: bool
+) -> list[Payment]:
+    """Return the payments in their currencies.
+
+    Raises:
+      BatchInvalid: a row has no single currency, or an amount does not fit it.
+      BankError: the ledger could not be asked.
+    """
+    currencies = ledger.currencies() if payments else ()
+    known = ledger.currencies_of({name for row in payments for name in accounts(row)}) if len(currencies) > 1 else {}
+    by_code = {currency.code: currency for currency in currencies}
+    result: list[Payment] = []
+    faults: list[Fault] = []
+    for row in payments:
+        try:
+            currency = currency_of(row, accounts(row), known, by_code) if len(currencies) > 1 else currencies[0]
+            result.append(in_currency(row, currency, is_csv=is_csv))
+        except ValueError as error:
+            faults.append(Fault(row.line, str(error)))
+    if faults:
+        raise BatchInvalid(faults)
+    return result
+
+
+def currency_of(
+    row: Payment, names: tuple[str, str], known: Mapping[str, Currency], by_code: Mapping[str, Currency]
+) -> Currency:
+    """Raises ValueError: the accounts have two currencies, or none is known."""
+    source, target = map(known.get, names)
+    if source and target and source.code != target.code:
+        raise ValueError(
+            f"to: {names[1]!r} has another currency ({name_of(target)}) than {names[0]!r} ({name_of(source)})"
+        )
+    currency = source or target or (by_code.get(row.named_currency) if row.named_currency else None)
+    if currency is None:
+        accounts = words([repr(name) for name in names])
+        raise ValueError(f"from: the accounts {accounts} do not exist, so the row has no currency (open them first)")
+    return currency
+
+
+def in_currency(row: Payment, currency: Currency, *, is_csv: bool) -> Payment:
+    """Raises ValueError: the row names another currency, or its amount does not fit this one."""
+    if row.named_currency not in ("", currency.code):
+        advice = (
+            "" if currency.code else f" (name it: bankctl currency add {row.named_currency} --exponent 2 --default)"
+        )
+        raise ValueError(f"currency: {row.named_currency} is not the account's currency, {name_of(currency)}{advice}")
+    if row.is_recorded and not row.named_currency and not currency.is_default:
+        # An older bankctl shows 5000 yen as 50.00.
+        raise ValueError(f"currency: is missing, and the accounts have {currency.code} (export to a new file)")
+    if row.named_exponent not in (None, currency.exponent):
+        raise ValueError(f"exponent: is {row.named_exponent}, but here {currency.code} has {currency.exponent}")
+    has_usual_decimals = currency.exponent == DEFAULT_CURRENCY.exponent
+    if row.doubt and not has_usual_decimals:
+        raise ValueError(row.doubt)
+    amount = row.amount
+    if row.written or (is_csv and not has_usual_decimals):
+        try:
+            amount = (row.written or Written.of_default(row.amount)).minor_units(currency)
+        except ValueError as error:
+            raise ValueError(f"amount: {error}") from None
+    return attrs.evolve(row, amount=amount, currency=currency) if currency.code or amount != row.amount else row

@@ -1,0 +1,160 @@
+"""Decide what a file sends: its transfers and transactions, with their currencies and ids, in the order of effect.
+
+A real batch and a dry run start from the same plan. The only I/O is to ask the ledger.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Final, Protocol
+
+import attrs
+
+from bankctl.batch import tally
+from bankctl.batch.computed_ids import Ids, first_without_id, former_payments
+from bankctl.batch.currencies import Currencies, in_currencies
+from bankctl.batch.ids import Ledger, find_accounts, request_of, requests_for, written_values
+from bankctl.batch.payment import BatchInvalid, Payment
+from bankctl.batch.transactions import groups_of
+from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
+from bankd.core.labels import unpack_labels
+from bankd.errors import BankError
+from bankd.types import LEGS_MAX, frozen
+
+assert LEGS_MAX <= tally.CHUNK_ROWS, "a transaction fits into a chunk"
+
+SENT_BEFORE: Final = (
+    "this file was sent before, and an edited file pays all its rows again: send corrected rows in a file of their own"
+)
+
+
+class Bank(Ledger, Currencies, Protocol):
+    """What must be known before anything is sent."""
+
+
+@frozen
+class Step:
+    """A transfer, or a transaction. It has one request for each of its payments, and all have its id."""
+
+    payments: Sequence[Payment]
+    requests: Sequence[TransferRequest]
+
+    @property
+    def tx_id(self) -> str:
+        return self.requests[0].tx_id or ""
+
+    @property
+    def legs(self) -> int:
+        return self.payments[0].legs or 1
+
+    def transfer(self) -> TransferRequest:
+        """Return the only request. It has no value date and no labels."""
+        [request] = self.requests
+        return request
+
+    def transaction(self) -> TransactionRequest:
+        """Return the step as a transaction.
+
+        A recorded one may have had legs that moved no money. A check that always holds takes the place of each, so
+        that the other legs keep their ids, which reversals name.
+        """
+        made = {
+            payment.leg or 1: legs.transfer(
+                request.source,
+                request.target,
+                request.amount,
+                currency=request.currency,
+                value_date=payment.value_date or None,
+                **written_values(request),
+            )
+            for payment, request in zip(self.payments, self.requests, strict=True)
+        }
+        source = self.requests[0].source
+        every = [made.get(leg) or legs.check(source, balance_min=NO_FLOOR) for leg in range(1, self.legs + 1)]
+        return TransactionRequest(every, self.tx_id, labels=unpack_labels(self.payments[0].labels))
+
+
+@attrs.frozen
+class Plan:
+    """The payments of a file in its order, and the request for each."""
+
+    payments: Sequence[Payment]
+    requests: Sequence[TransferRequest]
+
+    @cached_property
+    def needs_transactions(self) -> bool:
+        """Whether some step is more than its `transfer`.
+
+        Then all steps go as transactions, so they keep their order, and a cluster that is too old pays none of them.
+        """
+        return any(row.legs or row.value_date or row.labels for row in self.payments)
+
+    @cached_property
+    def is_wide(self) -> bool:
+        """Whether the results have values for the columns that came with transactions and currencies."""
+        return self.needs_transactions or any(row.currency.code for row in self.payments)
+
+    @cached_property
+    def step_count(self) -> int:
+        return len(self.payments) - sum(len(places) - 1 for places in groups_of(self.payments).values())
+
+    @property
+    def size(self) -> str:
+        """The beginning of a summary, whose numbers count steps."""
+        rows, steps = len(self.payments), self.step_count
+        return f"{rows} rows" if rows == steps else f"{rows} rows in {steps} transaction{'' if steps == 1 else 's'}"
+
+    def steps(self) -> Iterator[Step]:
+        """Yield the steps in the order of effect. A transaction has the place of its first row."""
+        groups = groups_of(self.payments)
+        for place, payment in enumerate(self.payments):
+            if not payment.transaction:
+                yield Step((payment,), (self.requests[place],))
+            elif places := groups.pop(payment.transaction, None):
+                yield Step([self.payments[one] for one in places], [self.requests[one] for one in places])
+
+    def chunks(self) -> Iterator[list[Step]]:
+        """Yield the steps that are sent together. They have at most CHUNK_ROWS legs."""
+        chunk: list[Step] = []
+        room = tally.CHUNK_ROWS
+        for step in self.steps():
+            if step.legs > room:
+                yield chunk
+                chunk, room = [], tally.CHUNK_ROWS
+            chunk.append(step)
+            room -= step.legs
+        if chunk:
+            yield chunk
+
+
+def make_plan(payments: Sequence[Payment], content: bytes, run: str | None, bank: Bank, *, is_csv: bool) -> Plan:
+    """Return what the file sends. `content` is its bytes.
+
+    Raises:
+      BatchInvalid: it does not fit the accounts, or it was sent before in another form.
+      BankError: the ledger could not be asked.
+    """
+    accounts = find_accounts(payments, bank)
+    try:
+        payments = in_currencies(payments, accounts, bank, is_csv=is_csv)
+    except BatchInvalid as error:
+        # An older bankctl knows no currencies, and has paid the other rows of such a file.
+        with suppress(BankError):
+            if first_without_id(payments) is not None and bank.transfers(own_ids(payments, run).of_first()):
+                error.warning = SENT_BEFORE
+        raise
+    return Plan(payments, requests_for(payments, accounts, content, run, bank))
+
+
+def unchecked_plan(payments: Sequence[Payment], run: str | None) -> Plan:
+    """Return a plan that is only good to list the rows, because the ledger could not be asked."""
+    ids = own_ids(payments, run)
+    requests = [
+        request_of(row, (row.source, row.target), row.tx_id or ids[place], row.optional)
+        for place, row in enumerate(payments)
+    ]
+    return Plan(payments, requests)
+
+
+def own_ids(payments: Sequence[Payment], run: str | None) -> Ids:
+    return Ids(former_payments(payments), run)

@@ -1,0 +1,115 @@
+"""Find the payments in a file that `bankctl export`, `watch` or `history` wrote. This module does no I/O.
+
+The payments are the transfers that moved money. They keep their ids. Rows of other kinds are never paid.
+
+The legs of a transaction are paid as that transaction, and only if the file has a row for each of its legs. The history
+of one account, or an export that was cut short, may have only some.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from bankctl.batch.csv_file import column_names
+from bankctl.batch.layout import Cells
+from bankctl.batch.payment import RECORD_ONLY, RECORDED, Fault, Payment
+from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, LegKind, TransferStatus
+
+RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
+WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
+PAYING: Final = ("", "transfer", "reversal")  # in the columns `change` and `kind`
+NOT_PAYING: Final = ("account opened", *(kind.value for kind in LegKind if kind is not LegKind.TRANSFER))
+
+_JSON_RECORD: Final = re.compile(
+    r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
+)
+_LEG_ID: Final = re.compile(r"(.+)#([1-9][0-9]{0,3})")
+_OUTCOMES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
+
+Record = Mapping[str, object]  # the cells of a row of RECORDED that are not empty
+
+
+def has_records(text: str, *, is_csv: bool) -> bool:
+    """Whether the file has what the ledger recorded, also if a line was put above it or columns were removed.
+
+    Files of payments can have a `status` too, with other words in it.
+    """
+    if not is_csv:
+        return _JSON_RECORD.search(text) is not None
+    found = set(column_names(text, RECORDED)).intersection(RECORD_ONLY)
+    return (
+        len(found) >= RECORDED_COLUMNS_MIN
+        or ("status" in found and "COMMITTED_" in text)
+        or ("change" in found and "account opened" in text)
+    )
+
+
+def record_of(cells: Cells) -> Record:
+    return {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
+
+
+def has_moved_money(record: Record) -> bool:
+    """Return whether this row is a payment between two accounts. Raises ValueError if the row does not say."""
+    kinds = {column: str(record.get(column, "")).strip().lower() for column in ("change", "kind")}
+    if record.get("from") == OPENING_ACCOUNT or any(kind in NOT_PAYING for kind in kinds.values()):
+        return False
+    for column, kind in kinds.items():
+        if kind not in PAYING:
+            raise ValueError(f"{column}: {kind!r} does not say whether this is a payment ({WRITE_AGAIN})")
+    status = record.get("status", "")
+    if status not in _OUTCOMES:
+        raise ValueError(f"status: {status!r} does not say whether money moved ({WRITE_AGAIN})")
+    if "tx_id" not in record:
+        raise ValueError(f"tx_id: is missing, and each recorded transfer has one ({WRITE_AGAIN})")
+    return status == TransferStatus.COMMITTED_OK.name
+
+
+def as_recorded(payment: Payment, record: Record, *, keeps_transactions: bool) -> Payment:
+    """Return the payment with its currency's exponent, and its place in its transaction. Raises ValueError."""
+    if "exponent" in record:
+        payment = attrs.evolve(payment, named_exponent=to_count(record, "exponent", EXPONENT_MAX))
+    if not keeps_transactions or record.keys().isdisjoint(("transaction", "leg", "legs")):
+        return payment
+    legs, match = to_count(record, "legs", LEGS_MAX), _LEG_ID.fullmatch(payment.tx_id)
+    if match is None or int(match[2]) > legs:
+        raise ValueError(f"tx_id: {payment.tx_id!r} is not the id of one of {legs} legs ({WRITE_AGAIN})")
+    return attrs.evolve(payment, tx_id=match[1], transaction=match[1], leg=int(match[2]), legs=legs, former=None)
+
+
+def to_count(record: Record, column: str, limit: int) -> int:
+    digits = str(record.get(column, ""))
+    if not re.fullmatch("[0-9]{1,4}", digits) or int(digits) > limit:
+        raise ValueError(f"{column}: must be a whole number up to {limit}, not {digits!r} ({WRITE_AGAIN})")
+    return int(digits)
+
+
+def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fault]:
+    """Yield a fault for each transaction that lacks a leg. `unpaid_ids` are those of the rows of other kinds."""
+    legs = [payment for payment in payments if payment.legs]
+    present = unpaid_ids | {leg.row_id for leg in legs}
+    firsts: dict[str, Payment] = {}
+    for leg in legs:
+        if (first := firsts.setdefault(leg.tx_id, leg)).legs != leg.legs:
+            yield Fault(leg.line, f"legs: transaction {leg.tx_id!r} has {first.legs} in line {first.line}")
+    for tx_id, first in firsts.items():
+        if absent := next((leg for leg in range(1, first.legs + 1) if f"{tx_id}#{leg}" not in present), None):
+            yield Fault(
+                first.line,
+                f"transaction: the file lacks leg {absent} of the {first.legs} legs of {tx_id!r} "
+                "(export all accounts; to pay these legs one by one, add --ignore transaction)",
+            )
+
+
+def split_warning(payments: Sequence[Payment]) -> str | None:
+    """Return a warning if rows look like legs, but lack the columns that say so, as in older exports."""
+    if not payments or not payments[0].is_recorded:
+        return None
+    lone = next((row for row in payments if not row.legs and _LEG_ID.fullmatch(row.tx_id)), None)
+    if lone is None:
+        return None
+    return (
+        f"{lone.tx_id} in line {lone.line} looks like a leg of a transaction, but is sent as a transfer of its own "
+        "(to keep transactions whole, export them to a new file)"
+    )

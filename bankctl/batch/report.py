@@ -1,0 +1,157 @@
+"""The result of each row of a batch, for programs and in words, and the sums of all rows.
+
+A transaction has one outcome, which is counted once. If it is refused, each of its rows names the row with the cause.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from bankctl.batch.plan import Step
+from bankctl.batch.tally import error_words
+from bankctl.outcomes import STATUS, WORDS, cause, optional_columns, refused_words, row_of
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, money_in
+from bankctl.rows import leg_columns
+from bankd.client import Transaction, Transfer
+from bankd.core.columns import BY_NAME
+from bankd.errors import BankError
+from bankd.types import Currency, Reason, TransferStatus
+from bankd.units import format_money
+
+DAY_CHARS: Final = 10  # of a time in RFC 3339
+
+FIRST_COLUMNS: Final = (
+    Column("row", INT),
+    Column("tx_id", TEXT, "TX ID"),
+    Column("from", TEXT),
+    Column("to", TEXT),
+    Column("amount", MONEY),
+    Column("status", STATUS),
+    Column("index", INT),
+    Column("time", TIME, in_table=False),
+    Column("error", TEXT),
+    Column("repeated", YES_NO),  # recorded before, and nothing moved now; absent: it was not
+    Column("missing", TEXT),  # accounts that did not exist, with commas between
+    *optional_columns(TEXT),
+)
+LATER_COLUMNS: Final = (
+    *optional_columns(TEXT, later=True),
+    *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
+    Column("group", TEXT, rare=True),  # the value in the file's column `transaction`
+    Column("cause_row", INT, rare=True),  # of a refused transaction: the row that has the cause
+)
+COLUMNS: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
+
+Result = Transfer | Transaction  # of a step
+
+
+def unanswered(step: Step, error: BankError) -> Result:
+    """Return the result of a step that has no recorded outcome."""
+    made = step.transaction()
+    rows = tuple(
+        Transfer(
+            f"{step.tx_id}#{number}" if step.legs > 1 else step.tx_id,
+            *(leg.source, leg.target, leg.amount, TransferStatus.UNKNOWN, 0, 0),
+            error=error,
+            leg=number if step.legs > 1 else 0,
+            legs=step.payments[0].legs,
+        )
+        for number, leg in enumerate(made.legs, 1)
+    )
+    return Transaction(step.tx_id, TransferStatus.UNKNOWN, 0, 0, rows, error)
+
+
+def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
+    """Return the result of each payment of a step, in that payment's currency."""
+    rows = [result] if isinstance(result, Transfer) else [result.legs[(one.leg or 1) - 1] for one in step.payments]
+    # An answer has no currency if the request named none, or if it failed.
+    return [
+        row
+        if row.currency == own.code and row.exponent == own.exponent
+        else attrs.evolve(row, currency=own.code, exponent=own.exponent)
+        for row, own in zip(rows, [payment.currency for payment in step.payments], strict=True)
+    ]
+
+
+def rows_of(step: Step, result: Result, missing: Mapping[str, Sequence[str]], *, is_repeated: bool) -> Iterator[Row]:
+    """Yield a row for each payment of a step. `missing` has, by id, the accounts that a transfer did not find.
+
+    Besides the COLUMNS, a row has `refusal`: why it is refused, in words.
+    """
+    leg = result.leg if isinstance(result, Transaction) else 0
+    cause_row = next((one.number for one in step.payments if one.leg == leg), None) if leg else None
+    for payment, transfer in zip(step.payments, transfers_of(step, result), strict=True):
+        absent = tuple(missing.get(transfer.tx_id, transfer.missing))
+        yield {
+            **row_of(transfer),
+            "row": payment.number,
+            "error": transfer.error.reason if transfer.error else None,
+            "repeated": is_repeated or None,
+            "missing": ",".join(absent) or None,
+            "group": payment.transaction or None,
+            "cause_row": cause_row,
+            "refusal": None if transfer.ok else refusal_of(transfer, absent, result, cause_row),
+        }
+
+
+def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cause_row: int | None) -> str | None:
+    reason = transfer.reason
+    if reason is None or result.reason is None:
+        return None
+    if reason is Reason.OTHER_LEG_REFUSED:
+        where = f"row {cause_row}: " if cause_row else ""
+        return f"refused with its transaction ({where}{error_words(result.reason.name)})"
+    # Scripts know the lines of plain transfers, which name no other cause than missing accounts.
+    why = f"{','.join(missing)} did not exist" if missing else ""
+    why = cause(transfer, missing) if transfer.leg or reason > Reason.INVALID_REVERSAL else why
+    return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
+
+
+def word_of(result: Result, *, is_repeated: bool) -> str:
+    """Return the outcome in a few words."""
+    if result.ok:
+        return "already paid" if is_repeated else WORDS[result.status]
+    if result.reason is None:
+        return error_words(result.error.reason) if result.error else WORDS[result.status]
+    return f"{'already ' if is_repeated else ''}{refused_words(result.reason)}"
+
+
+def line_of(row: Row) -> str:
+    outcome = row["error"] if row["index"] is None else f"{outcome_of(row)}  index {row['index']}"
+    amount = money_in(int(str(row["amount"])), row)
+    return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {outcome}  id {row['tx_id']}{texts_of(row)}"
+
+
+def texts_of(row: Row) -> str:
+    texts = [f"  {name} {row[name]}" for name in BY_NAME if name != "currency" and name in row]
+    texts += [f"  value date {row['value_date']}"] if row.get("value_date") else []
+    texts += [f"  labels {USER_LABELS.cell(row['labels'])}"] if row.get("labels") else []
+    texts += [f"  transaction {row['group']}"] if row["group"] else []
+    return "".join(texts)
+
+
+def outcome_of(row: Row) -> str:
+    if not row["repeated"]:
+        return str(row["refusal"] or WORDS[TransferStatus.COMMITTED_OK])
+    day = TIME.cell(row["time"])[:DAY_CHARS]
+    return f"already {row['refusal']} (on {day})" if row["refusal"] else f"already paid on {day}, nothing moved now"
+
+
+class Sums:
+    """The amounts of all rows, for each outcome and currency."""
+
+    def __init__(self) -> None:
+        self._sums: defaultdict[str, Counter[Currency]] = defaultdict(Counter)
+
+    def add(self, step: Step, words: str) -> None:
+        """`words` is the outcome of the step. All causes of refusals count as one outcome."""
+        sums = self._sums[words.partition(":")[0]]
+        for payment in step.payments:
+            sums[payment.currency] += payment.amount
+
+    def lines(self) -> Iterator[str]:
+        for words, sums in self._sums.items():
+            amounts = [format_money(total, currency.exponent, currency.code) for currency, total in sums.items()]
+            yield f"{words}: {', '.join(amounts)}"

@@ -1,0 +1,72 @@
+"""Group the payments of a file into transactions. This module does no I/O.
+
+Rows with the same value in the column `transaction` are the legs of one transaction, in the order of the file. It takes
+effect at the place of its first row. The value is not sent, so other files may use it too.
+
+A transaction has one id and one set of labels. So all its rows have the same `tx_id` or none, and it gets the labels of
+all its rows.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from bankctl.batch.payment import Fault, Payment, labels_fault
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.types import ID_BYTES_MAX, LEGS_MAX
+
+LEG_SUFFIX_BYTES: Final = len(f"#{LEGS_MAX}")  # K23
+
+
+def groups_of(payments: Sequence[Payment]) -> dict[str, list[int]]:
+    """Return the places of the rows of each transaction."""
+    groups: dict[str, list[int]] = {}
+    for place, payment in enumerate(payments):
+        if payment.transaction:
+            groups.setdefault(payment.transaction, []).append(place)
+    return groups
+
+
+def number_legs(payments: list[Payment]) -> list[Fault]:
+    """Give each row of a transaction its leg's number and the transaction's labels. Return the faults."""
+    faults: list[Fault] = []
+    for places in groups_of(payments).values():
+        rows = [payments[place] for place in places]
+        if len(rows) == 1 or rows[0].is_recorded:  # a lone transfer, or legs that have their numbers
+            continue
+        labels: dict[str, str] = {}
+        faults += [*size_faults(rows), *id_faults(rows), *merge_labels(rows, labels)]
+        packed = pack_labels(labels)
+        for leg, place in enumerate(places, 1):
+            payments[place] = attrs.evolve(payments[place], leg=leg, legs=len(rows), labels=packed)
+    return faults
+
+
+def size_faults(rows: Sequence[Payment]) -> Iterator[Fault]:
+    if len(rows) > LEGS_MAX:
+        sentence = f"{rows[0].transaction!r} has {len(rows)} rows, and a transaction has at most {LEGS_MAX}"
+        yield Fault(rows[LEGS_MAX].line, f"transaction: {sentence}")
+
+
+def id_faults(rows: Sequence[Payment]) -> Iterator[Fault]:
+    first = rows[0]
+    if other := next((row for row in rows if row.tx_id != first.tx_id), None):
+        yield Fault(
+            other.line,
+            f"tx_id: transaction {first.transaction!r} has another in line {first.line} (write one id in all its rows, "
+            "or in none; if they were sent before with these ids, add --ignore transaction)",
+        )
+    if len(first.tx_id.encode(errors="replace")) > (limit := ID_BYTES_MAX - LEG_SUFFIX_BYTES):
+        yield Fault(first.line, f"tx_id: the id of a transaction of several rows has at most {limit} bytes")
+
+
+def merge_labels(rows: Sequence[Payment], labels: dict[str, str]) -> Iterator[Fault]:
+    """Add the labels of all rows to `labels`, and yield the first fault."""
+    for row in rows:
+        for key, value in unpack_labels(row.labels).items():
+            if labels.setdefault(key, value) != value:
+                yield Fault(row.line, f"labels: transaction {row.transaction!r} already has {key}={labels[key]}")
+                return
+    if labels and (sentence := labels_fault(labels)):
+        yield Fault(rows[0].line, f"{sentence} (all rows of transaction {rows[0].transaction!r} count together)")
