@@ -10,7 +10,6 @@ from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.records import header_of
 from bankd.client.core.transactions import transaction_row
-from bankd.client.history_operations import Conditions as Conditions
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.options import BATCH_SIZE
 from bankd.client.results import Transfer, TransferRequest
