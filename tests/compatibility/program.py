@@ -1,6 +1,6 @@
-"""Version 0.1.0, the first that people store money with: commit 2fe6bbd, out of the project's own history.
+"""The released programs, out of the project's own history: version 0.1.0 (2fe6bbd), and an early 0.2.0 (526aefc).
 
-It runs in the environment of this checkout, where one library is missing that it imports.
+They run in the environment of this checkout, where one library is missing that 0.1.0 imports.
 """
 
 import os
@@ -14,6 +14,7 @@ import attrs
 import pytest
 
 COMMIT = "2fe6bbd61fb317f265a97517ddd456a112c4a3b6"
+EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
 ROOT = Path(__file__).parents[2]
 
 # In the place of google-crc32c: the same checksums, by the library that has replaced it.
@@ -58,12 +59,18 @@ def released(tmp_path_factory):
     return unpack(tmp_path_factory.mktemp("released"))
 
 
-def unpack(directory):
-    command = ["git", "-C", ROOT, "archive", "--format=zip", COMMIT, "bankd", "bankctl", "docs", "README.md"]
+@pytest.fixture(scope="session")
+def early(tmp_path_factory):
+    """The last program before transactions, which writes cluster version 6."""
+    return unpack(tmp_path_factory.mktemp("early"), EARLY_COMMIT)
+
+
+def unpack(directory, commit=COMMIT):
+    command = ["git", "-C", ROOT, "archive", "--format=zip", commit, "bankd", "bankctl", "docs", "README.md"]
     archive = subprocess.run(command, capture_output=True)
     if archive.returncode:
         pytest.fail(
-            f"the released program is commit {COMMIT[:7]}, which is not in {ROOT}: these tests need a clone with its "
+            f"the released program is commit {commit[:7]}, which is not in {ROOT}: these tests need a clone with its "
             f"whole history (in a shallow one: git fetch --unshallow). git says: {os.fsdecode(archive.stderr).strip()}",
             pytrace=False,
         )

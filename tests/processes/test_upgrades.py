@@ -14,13 +14,15 @@ from tempfile import TemporaryFile
 import grpc
 import pytest
 
+from bankd.client import legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.demo.local_cluster import LocalCluster
-from bankd.errors import Exit
+from bankd.errors import BankError, Exit
 from bankd.simulator.history.records import Refused
 from bankd.types import TransferStatus
 from bankd.wire.hello import Hello, PeerRole, check_program
 from tests.compatibility.program import TODAY
+from tests.compatibility.program import early as early
 from tests.compatibility.program import released as released
 from tests.gateway.harness.calls import Bank, refused, transfer_request
 from tests.processes.harness.clusters import (
@@ -222,6 +224,30 @@ def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contrad
         # Watchers ask one node alone, so theirs fail while it is down.
         calls = [record for record in load.history.records if record.client < WATCHERS]
         assert [call for call in calls if call.result is None or isinstance(call.result, Refused)] == []
+
+
+@pytest.mark.long
+def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_raise(cluster, early):
+    checkout = [legs.open("fees"), legs.transfer("acct0", "acct1", 97), legs.transfer("acct0", "fees", 3)]
+    for node in cluster.nodes.values():
+        node.prefix = early.prefix
+    cluster.start()
+    with cluster.client() as client:
+        open_accounts(client)
+        with paying(cluster, "old", early), paying(cluster, "new", TODAY):
+            for version, node_ids in ((TODAY, list(cluster.nodes)), (early, [N1]), (TODAY, [N1])):
+                for node_id in node_ids:
+                    replace(cluster, node_id, version)
+                    client.cluster.transfer_leader(node_id)
+                    with pytest.raises(BankError) as refusal:
+                        client.submit(checkout, tx_id="order")
+                    assert refusal.value.reason in ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
+                check_digests(client, cluster.endpoints)
+            assert client.cluster.upgrade().version == CLUSTER_VERSION_NEWEST
+            assert not client.submit(checkout, tx_id="order").repeated
+            replace(cluster, N1, TODAY)  # it gets the transaction in a snapshot
+            check_digests(client, cluster.endpoints)
+        assert client.get_balance("fees").balance == 3
 
 
 @pytest.mark.long
