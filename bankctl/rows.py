@@ -26,11 +26,12 @@ from bankctl.printing.columns import (
     has_rare_values,
 )
 from bankd.client import Transfer
-from bankd.types import LegKind, Reason
+from bankd.types import BALANCE_MAX, LegKind, Reason
 
 LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
 )
+ASKED: Final = attrs.evolve(MONEY, cell=lambda asked, row: "all" if asked == BALANCE_MAX else MONEY.cell(asked, row))
 # Those of the other kinds of legs, as they were sent.
 SETTINGS: Final = (
     Column("floor", BOUND, aside=True, rare=True),
@@ -44,7 +45,11 @@ SETTINGS: Final = (
     Column("available_max", MONEY, aside=True, rare=True),
     Column("is_default", YES_NO, aside=True, rare=True),
 )
-OTHER_KINDS: Final = (Column("kind", WORD, rare=True), Column("account", EXACT_TEXT, rare=True), *SETTINGS)
+OTHER_KINDS: Final = (
+    Column("kind", WORD, aside=True, rare=True),
+    Column("account", EXACT_TEXT, aside=True, rare=True),
+    *SETTINGS,
+)
 
 _UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "up_to", "force")
 
@@ -59,7 +64,7 @@ def leg_columns(text: Kind) -> list[Column]:
         Column("value_date", WORD),
         Column("labels", USER_LABELS),
         Column("caller", text),
-        Column("asked", MONEY),  # with up_to, the most that it was to move
+        Column("asked", ASKED),  # with up_to, the most that it was to move
         Column("up_to", YES_NO, in_table=False),
         Column("sweep", YES_NO),
         Column("force", YES_NO),

@@ -1,6 +1,7 @@
 """`account create`, `account show`, `account list`, `currency list`, `balance`."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -9,8 +10,9 @@ import attrs
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext, Stopwatch
 from bankctl.commands.legs import read_balances
 from bankctl.currencies import Currencies
-from bankctl.errors import usage
-from bankctl.outcomes import money_of, named_values
+from bankctl.errors import CommandFailed, usage
+from bankctl.lookups import Lookups
+from bankctl.outcomes import LOOK_S, money_of, named_values
 from bankctl.periods import nanoseconds
 from bankctl.printing.columns import (
     BOUND,
@@ -117,8 +119,18 @@ def create(
             state=state,
             labels=label,
         )
-    context.conclude(record_of(made, "opened", f"index {made.index}   {stopwatch}"))
+    when = f"index {made.index}   {stopwatch}"
+    context.conclude(record_of(with_code(context, made), "opened", when))
     return Exit.OK
+
+
+def with_code(context: CommandContext, made: Account) -> Account:
+    """Add the code of the default currency, which the answer to an opening lacks. The account is open either way."""
+    if not made.currency:
+        with suppress(BankError, CommandFailed):
+            for found in Lookups(context, limit_s=LOOK_S).settings([made.account], at_least=made.index):
+                return attrs.evolve(made, currency=found.currency)
+    return made
 
 
 def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
@@ -158,6 +170,8 @@ def list_all(
     read: ReadMode,
 ) -> Exit:
     """List the accounts as they were when the first page was read."""
+    if not all(label.values()):
+        raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
     selection = Selection(prefix or "", label, system)
     if sum:
         if after or limit:

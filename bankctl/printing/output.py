@@ -234,7 +234,8 @@ class Printer:
     def _text(self, listing: Listing) -> None:
         if listing.head:
             for head in visible_lines(listing.head.text).split("\n"):
-                self._line(head if width(head) <= self._room else "\n".join(filled(head.split(GAP), self._room)))
+                parts = [part.lstrip() for part in head.split(GAP)]
+                self._line(head if width(head) <= self._room else "\n".join(filled(parts, self._room)))
         if listing.line:
             for row in listing.rows:
                 if line := listing.line(row):

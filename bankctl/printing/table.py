@@ -44,7 +44,7 @@ class Arrangement:
     def below(self, row: Row, cells: Sequence[str]) -> list[str]:
         """Return "heading: value" for each cell that is missing or shortened in the line of a row."""
         return [
-            f"{column.heading.lower()}: {_quoted(cell) if column.kind.brief is None else cell}"
+            f"{column.heading.lower()}: {cell if column.kind.takes_row else _quoted(cell)}"
             for place, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
             if row.get(column.key) is not None and (place not in self.widths or self._shown(place, cell) != cell)
         ]

@@ -90,6 +90,7 @@ def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_cur
         ("account update acct1", Exit.USAGE, "nothing is named"),
         ("reverse nothing --amount 1", Exit.NOT_FOUND, "transfer nothing is not recorded"),
         ("reverse setup --amount 1", Exit.USAGE, "name a leg: setup#1"),
+        ("account list --label a=", Exit.USAGE, "--label needs a value"),
         ("currency add USD", Exit.USAGE, "needs --exponent"),
         ("currency add USD --default --exponent 0", Exit.USAGE, "has 2 decimals"),
         ("submit", Exit.USAGE, "submit needs a leg"),
@@ -120,6 +121,7 @@ def test_a_bank_with_one_currency_records_a_transfer_between_unknown_accounts(as
     ask("currency add EUR --default")
     assert "recorded as refused" in ask("transfer nobody none 1 --tx-id t").err
     assert "1.00 EUR" in ask("status t").out
+    assert ask("account create eve --initial 5").out.startswith("eve  5.00 EUR   opened")
 
 
 # Accounts
