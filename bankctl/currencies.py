@@ -24,7 +24,7 @@ class Currencies:
 
     def __init__(self, context: CommandContext) -> None:
         self._context = context
-        self._by_code: dict[str, Currency] = {"": DEFAULT_CURRENCY}
+        self._by_code: dict[str, Currency] = {}
         self._by_account: dict[str, Currency] = {}
         self._of_new_accounts: dict[str, str] = {}
         self._lists: dict[ReadMode, tuple[Currency, ...]] = {}
@@ -32,6 +32,8 @@ class Currencies:
     def expect_currency(self, currency: Currency) -> None:
         """Take note of a currency that an earlier leg adds."""
         self._by_code[currency.code] = currency
+        if currency.is_default:
+            self._by_code[""] = currency
 
     def expect_account(self, account: str, code: str) -> None:
         """Take note of an account that an earlier leg opens."""
@@ -92,7 +94,7 @@ class Currencies:
                     raise
                 found = (DEFAULT_CURRENCY,)  # no cluster with such a member has currencies
             self._lists[read] = found
-            self._by_code = {currency.code: currency for currency in found} | self._by_code
+            self._by_code = {"": found[0]} | {currency.code: currency for currency in found} | self._by_code
         return self._lists[read]
 
 

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -23,8 +23,7 @@ NO_BOUNDS: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
 BALANCES: Final = (*NO_BOUNDS, "balance_min", "balance_max", "available_min", "available_max")
 
 
-@attrs.frozen
-class TypedLeg:
+class TypedLeg(NamedTuple):
     """A leg whose amounts are still texts. `values` has its arguments and flags, by their names in the table."""
 
     kind: LegKind
@@ -76,12 +75,12 @@ def _naming(number: int) -> Iterator[None]:
         raise CommandFailed(named) from None
 
 
-@attrs.frozen
 class LegMaker:
     """Makes legs in their order, because one may use an account or a currency that an earlier one adds."""
 
-    _currencies: Currencies
-    _command: str
+    def __init__(self, currencies: Currencies, command: str) -> None:
+        self._currencies = currencies
+        self._command = command
 
     def make(self, typed: TypedLeg) -> tuple[Leg, Currency | None]:
         values = dict(typed.values)

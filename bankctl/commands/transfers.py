@@ -119,11 +119,13 @@ def typed_amount(
 ) -> tuple[int, Currency]:
     """Return an amount to move, and its currency, which `find` asks the ledger for.
 
-    If that fails, an amount that the default currency cannot have is the error: most banks have no other currency.
+    If no answer comes, an amount that the default currency cannot have is the error: most banks have no other.
     """
     try:
         currency = find()
     except (BankError, CommandFailed) as error:
+        if isinstance(error, CommandFailed) and error.failure.exit in (Exit.REFUSED, Exit.NOT_FOUND, Exit.USAGE):
+            raise  # the ledger has answered
         try:
             read_amount(name, text, parse_amount, DEFAULT_CURRENCY, command=command)
         except CommandFailed:

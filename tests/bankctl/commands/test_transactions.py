@@ -83,7 +83,7 @@ def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_cur
     [
         ("transfer ext:JPY ann:JPY 50.00", Exit.USAGE, "AMOUNT in JPY: 50.00 has digits after the point"),
         ("transfer acct1 acct2 1.250", Exit.USAGE, "AMOUNT: 1.250 is ambiguous"),
-        ("transfer nobody none 1", Exit.REFUSED, "no such account: nobody, none (nothing was sent"),
+        ("transfer nobody none 1.250", Exit.REFUSED, "no such account: nobody, none (nothing was sent"),
         ("account update nobody --floor 1", Exit.REFUSED, "no such account: nobody (nothing was sent"),
         ("account create eve --currency XYZ --floor -1", Exit.REFUSED, "the bank has no currency XYZ"),
         ("account create eve --currency JPY --initial 1", Exit.USAGE, "begins with the balance 0"),
@@ -122,6 +122,7 @@ def test_a_bank_with_one_currency_records_a_transfer_between_unknown_accounts(as
     assert "recorded as refused" in ask("transfer nobody none 1 --tx-id t").err
     assert "1.00 EUR" in ask("status t").out
     assert ask("account create eve --initial 5").out.startswith("eve  5.00 EUR   opened")
+    assert "1.00 EUR" in ask("submit --leg 'open new --floor none' --leg 'transfer new eve 1'").out
 
 
 # Accounts
