@@ -38,6 +38,14 @@ async def test_trace_of_a_transfer_leads_to_the_disk_of_every_node(spans, cluste
         assert served.start_time <= store.start_time <= store.end_time
 
 
+async def test_trace_of_a_transaction_has_its_log_entry(spans, cluster, client):
+    with spans.tracer.start_as_current_span("yen"):
+        await client.bank.add_currency("JPY", exponent=0)
+    await trio.sleep(0.5)
+    served = spans.below(spans.below(spans.named("yen"))[0])[-1]
+    assert (served.name, len(spans.below(served))) == ("SubmitTransactions", len(cluster.node_ids))
+
+
 async def test_call_that_a_follower_forwards_has_a_span_on_both_nodes(spans, cluster, client):
     [leader], follower = cluster.leaders(), cluster.followers()[0]
     async with client.bank._driver.pinned_to(address_of(follower)) as driver:
