@@ -24,6 +24,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.events import (
     Received,
 )
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail
@@ -123,7 +124,9 @@ class Connection:
 
     def _waits_for_turn(self, kind: FrameKind) -> bool:
         """Whether a frame of another kind than REQUEST is handled with the requests. No client may name an origin."""
-        return self.peer is not None if kind is CHECKED else kind is TRACE and self._node.spans is not None
+        if kind is CHECKED:
+            return self.peer is not None and self._node.replica.versions.newest >= TRANSACTIONS_SINCE
+        return kind is TRACE and self._node.spans is not None
 
     def _take_other(self, frame: Frame) -> None:
         match frame.kind:
