@@ -5,13 +5,12 @@ from functools import partial
 import attrs
 import trio
 
-from bankd.client import TransferRequest
+from bankd.client import TransferRequest, legs
 from bankd.errors import (
     AccountExists,
     AccountNotFound,
     BankError,
     IdConflict,
-    InsufficientFunds,
     LimitExceeded,
     OutcomeUnknown,
 )
@@ -19,6 +18,7 @@ from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
+    Leg,
     Move,
     Moved,
     NotFound,
@@ -28,8 +28,9 @@ from bankd.simulator.history.records import (
     OutcomeOf,
     Record,
     Refused,
+    Transacted,
 )
-from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountId, LogIndex, TransferStatus, TxId
+from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountId, LogIndex, Reason, TransferStatus, TxId
 
 
 @attrs.define
@@ -111,6 +112,15 @@ class RecordedClient:
 
         return await self._record(_move(tx_ids, rows), ask)
 
+    async def submit(self, transaction, *, timeout_s=None):
+        """`transaction` is a `Transact`."""
+
+        async def ask():
+            done = await self.bank.try_submit(client_legs(transaction), tx_id=transaction.tx_id, timeout_s=timeout_s)
+            return transacted(done)
+
+        return await self._record(transaction, ask)
+
     async def balance(self, account, mode=LINEARIZABLE, *, timeout_s=None):
         index = LogIndex(0)
 
@@ -150,6 +160,27 @@ class RecordedClient:
         return result
 
 
+def client_legs(transaction):
+    """The legs of a history, as a client sends them."""
+    made, default = [], attrs.asdict(Leg(None))
+    for leg in transaction.legs:
+        given = {name: value for name, value in attrs.asdict(leg).items() if value != default[name]}
+        required = [given.pop(name) for name in ("source", "target", "amount") if name in given]
+        made.append(getattr(legs, given.pop("kind"))(*required, **given))
+    return made
+
+
+def transacted(done):
+    """The answer to a transaction. Raises what kept the answer away."""
+    if isinstance(done.error, IdConflict):
+        return Conflict(done.error.differs)
+    if done.reason is None:
+        raise done.error
+    if done.ok:
+        return Transacted(Reason.OK, LogIndex(done.index), amounts=tuple(leg.amount for leg in done.legs))
+    return Transacted(done.reason, LogIndex(done.index), done.leg, done.legs[done.leg - 1].available)
+
+
 def _move(tx_ids, rows):
     return Move(
         tuple(TxId(tx_id) for tx_id in tx_ids),
@@ -165,6 +196,7 @@ def _moved(rows):
     decided = {}
     available = {}
     differs = {}
+    reasons = {}
     for number, row in enumerate(rows):
         if isinstance(row.error, IdConflict):
             statuses.append(ROW_ID_CONFLICT)
@@ -175,16 +207,18 @@ def _moved(rows):
         else:
             statuses.append(row.status)
             decided[number] = LogIndex(row.index)
-            if isinstance(row.error, InsufficientFunds):
-                available[number] = row.error.available
-    return Moved(bytes(statuses), decided, available, differs)
+            if row.available is not None:
+                available[number] = row.available
+            if row.reason != row.status:
+                reasons[number] = row.reason
+    return Moved(bytes(statuses), decided, available, differs, reasons)
 
 
 def _decided(result):
     match result:
         case Moved(decided=decided):
             return decided.values()
-        case Opened(decided=index) | OutcomeFound(decided=index) if index is not None:
+        case Opened(decided=index) | Transacted(decided=index) | OutcomeFound(decided=index) if index is not None:
             return (index,)
         case _:
             return (LogIndex(0),)

@@ -216,7 +216,7 @@ def replace(cluster, node_id, version):
 
 @pytest.mark.long
 def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contradicts_another(cluster, released):
-    with judged(cluster, seed=50) as load:
+    with judged(cluster, seed=50, has_traders=False) as load:
         with paying(cluster, "old", released):
             for version in (TODAY, released):
                 for node_id in cluster.nodes:

@@ -1,6 +1,7 @@
 """Clients that move money all the time, in a thread of their own, while a test breaks things.
 
 Most calls are single transfers, some are batches, some read a balance or ask for the outcome of an earlier transfer.
+A few more tasks trade between accounts of their own: checkouts, freezes and floors, and transfers that these decide.
 The clients follow the leader, so each node has a watcher besides, which reads from this node alone: only there would a
 node show that it serves old data. What each task does is drawn from the seed; when it happens is not. Each waits a
 little between its calls, so the number of calls under way at a fault does not depend on how busy the machine was.
@@ -15,15 +16,19 @@ from contextlib import contextmanager
 import trio
 
 from bankd.client import BankClient
-from bankd.simulator.history.records import BalanceFound, Moved, Opened
+from bankd.simulator.history.records import BalanceFound, Leg, Moved, Opened, Transact, Transacted
+from bankd.types import AccountState, LegKind
 from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.recorded_client import History, RecordedClient
 
 ACCOUNTS = [f"acct{number}" for number in range(8)]
+# They share nothing with ACCOUNTS, so that the checkers still judge those with their shortcuts for plain transfers.
+TRADERS = [f"trader{number}" for number in range(4)]
 OPENING = 1000
 
 CLIENTS = 2
 TASKS = 4  # of each client
+TRADING_TASKS = 2  # the same
 WATCHERS = 100  # the number of the first, in the history
 CALL_S_MAX = 5.0
 WATCH_S_MAX = 1.0
@@ -37,8 +42,9 @@ HEALTHY_CALLS = 250
 class Load:
     """Start it with `under_load`; the public methods are for the test's thread."""
 
-    def __init__(self, endpoints, cluster, *, seed):
+    def __init__(self, endpoints, cluster, *, seed, has_traders):
         self.history = History()
+        self.accounts = ACCOUNTS + TRADERS * has_traders
         self.answered = 0  # requests that moved money, or were refused by the ledger
         self._endpoints = endpoints
         self._cluster = cluster
@@ -87,7 +93,7 @@ class Load:
 
     async def _call(self):
         async with self._client(0, self._endpoints, GIVE_UP_S) as client:
-            for account in ACCOUNTS:
+            for account in self.accounts:
                 assert isinstance(await client.open(account, OPENING), Opened)
         async with trio.open_nursery() as nursery:
             for number in range(CLIENTS):
@@ -102,13 +108,15 @@ class Load:
             async with self._client(number, endpoint, WATCH_S_MAX) as client:
                 answers = True
                 while answers and not self._stopping:
-                    answers = isinstance(await client.balance(rng.choice(ACCOUNTS)), BalanceFound)
+                    answers = isinstance(await client.balance(rng.choice(self.accounts)), BalanceFound)
                     await trio.sleep(WATCH_EVERY_S)
 
     async def _move_money(self, number):
         async with self._client(number, self._endpoints, CALL_S_MAX) as client, trio.open_nursery() as nursery:
             for task in range(TASKS):
                 nursery.start_soon(self._move_and_look, client, f"{self._seed}-{number}-{task}")
+            for task in range(TRADING_TASKS if self.accounts != ACCOUNTS else 0):
+                nursery.start_soon(self._trade, client, f"{self._seed}-{number}-trade{task}")
 
     async def _move_and_look(self, client, name):
         """A request that moves money is sent under the same ids until its outcome is known,
@@ -135,6 +143,38 @@ class Load:
                 assert not (rows and is_last), f"the healthy cluster does not say what became of {[*rows]}"
             await trio.sleep(rng.uniform(0.0, PAUSE_S_MAX))
 
+    async def _trade(self, client, name):
+        """As above, each write is sent until its outcome is known."""
+        rng, made = random.Random(name), 0
+        while not self._stopping:
+            made += 1
+            transaction, is_plain, answer = Transact(f"{name}-{made}", draw_legs(rng)), rng.random() < 0.2, None
+            first = transaction.legs[0]
+            while not isinstance(answer, Moved | Transacted):
+                is_last = self._stopping
+                timeout_s = GIVE_UP_S if is_last else CALL_S_MAX
+                if is_plain and first.kind is LegKind.TRANSFER:
+                    row = first.source, first.target, first.amount
+                    answer = await client.move(*row, tx_id=transaction.tx_id, timeout_s=timeout_s)
+                else:
+                    answer = await client.submit(transaction, timeout_s=timeout_s)
+                assert not is_last or isinstance(answer, Moved | Transacted), f"{transaction} has no outcome"
+                await trio.sleep(rng.uniform(0.0, 2 * PAUSE_S_MAX))
+            if rng.random() < 0.3:
+                await client.balance(rng.choice(TRADERS))
+
+
+def draw_legs(rng):
+    buyer, seller, fees = rng.sample(TRADERS, 3)
+    draw = rng.random()
+    if draw < 0.15:
+        states = [AccountState.OPEN] * 6 + [AccountState.FROZEN, AccountState.NO_DEBITS]
+        return (Leg(LegKind.UPDATE, buyer, state=rng.choice(states)),)
+    if draw < 0.25:
+        return (Leg(LegKind.UPDATE, buyer, floor=rng.randint(-OPENING, OPENING // 2)),)
+    price = Leg(LegKind.TRANSFER, buyer, seller, rng.randint(1, OPENING // 2), up_to=draw > 0.9)
+    return price, Leg(LegKind.TRANSFER, buyer, fees, rng.randint(1, OPENING // 4))
+
 
 def draw_transfer(rng):
     """Amounts are so large that accounts run dry: overdrafts must be refused on both sides of a failover."""
@@ -143,9 +183,12 @@ def draw_transfer(rng):
 
 
 @contextmanager
-def under_load(cluster, *, seed):
-    """Clients move money for the length of the block; at its end all of them have stopped."""
-    load = Load(cluster.endpoints, cluster.name, seed=seed)
+def under_load(cluster, *, seed, has_traders):
+    """Clients move money for the length of the block; at its end all of them have stopped.
+
+    Traders need cluster version 7.
+    """
+    load = Load(cluster.endpoints, cluster.name, seed=seed, has_traders=has_traders)
     load.start()
     try:
         yield load

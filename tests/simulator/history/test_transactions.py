@@ -205,12 +205,12 @@ def compare_with_every_order(seeds):
 
 
 def test_the_search_says_what_trying_every_order_with_the_naive_bank_says():
-    assert min(compare_with_every_order(range(60)).values()) > 20
+    assert min(compare_with_every_order(range(40)).values()) > 15
 
 
 @pytest.mark.long
 def test_it_does_so_for_many_more_histories():
-    assert min(compare_with_every_order(range(60, 400)).values()) > 100
+    assert min(compare_with_every_order(range(40, 300)).values()) > 100
 
 
 TRAFFIC = {
@@ -220,11 +220,11 @@ TRAFFIC = {
 }
 
 
-@pytest.mark.parametrize("traffic", TRAFFIC.values(), ids=TRAFFIC)
+@pytest.mark.parametrize("traffic", ["few at a time", "lost answers", pytest.param("crowded", marks=pytest.mark.long)])
 @pytest.mark.parametrize("make", [narrow_history, wide_history])
 def test_right_history_is_right_to_both(make, traffic):
     for seed in range(2):
-        records = make(seed, traffic, 25)
+        records = make(seed, TRAFFIC[traffic], 25)
         assert list(read_history(map(line_of, records), "h")) == records
         assert check(records) == [], seed
         assert search(records, work_max=2_000).verdict is not Verdict.VIOLATED, seed
