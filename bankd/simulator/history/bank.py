@@ -57,8 +57,7 @@ class Bank:
                 return self.balance(account), self
             case OutcomeOf(tx_id, _):
                 return self._fact(("transfer", tx_id)), self
-            case Transact():
-                raise AssertionError("a part with a transaction has the bank of `legs`")
+        assert not isinstance(operation, Transact), "a part with a transaction has the bank of `legs`"
         after = Bank(self._under, dict(self._facts), dict(self._moved))
         facts = after._do(operation)
         return facts, self if len(after._facts) == len(self._facts) else after._compact()

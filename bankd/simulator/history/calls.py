@@ -62,11 +62,8 @@ class Call:
     names: frozenset[Name]
     index: int | None = None  # of the state that was read, where the answer says so
     asked_again: bool = False  # another call carries or asks for one of its ids
+    codes: frozenset[Name] = frozenset()  # the currencies among its names that any call named with one of its ids
     together: tuple["Call", ...] = ()  # further reads of the same state, between which nothing can come
-
-    @cached_property
-    def codes(self) -> frozenset[Name]:
-        return frozenset(name for name in self.names if name[0] == "currency")
 
     @property
     def rows(self) -> int:
@@ -221,10 +218,8 @@ def _with_codes_of_their_ids(calls: Sequence[Call]) -> list[Call]:
         if isinstance(call.operation, Move | Transact):
             for one in transactions_of(call.operation):
                 codes["transfer", one.tx_id].update(("currency", leg.currency) for leg in one.legs if leg.currency)
-    return [
-        attrs.evolve(call, names=call.names.union(*[codes[name] for name in call.names if name in codes]))
-        for call in calls
-    ]
+    own = [frozenset[Name]().union(*[codes[name] for name in call.names if name in codes]) for call in calls]
+    return [attrs.evolve(call, names=call.names | its, codes=its) for call, its in zip(calls, own, strict=True)]
 
 
 def _opening_shows(calls: Iterable[Call]) -> bool:

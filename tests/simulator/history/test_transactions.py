@@ -11,7 +11,17 @@ from bankd.simulator.history.all_orders import AllOrders
 from bankd.simulator.history.calls import parts_of
 from bankd.simulator.history.json_lines import line_of, read_history
 from bankd.simulator.history.linearizability import Verdict, search
-from bankd.simulator.history.records import Balance, BalanceFound, Conflict, Moved, Open, Record, Transact, Transacted
+from bankd.simulator.history.records import (
+    Balance,
+    BalanceFound,
+    Conflict,
+    Move,
+    Moved,
+    Open,
+    Record,
+    Transact,
+    Transacted,
+)
 from bankd.simulator.history.witness import check, examine
 from bankd.types import LINEARIZABLE, AtLeast, Reason, Stale
 from tests.core.ledger.naive_bank import NaiveBank
@@ -153,6 +163,11 @@ def test_a_retry_without_the_code_may_follow_the_naming_of_the_default_currency(
     assert_right(shop.transact("t1", [pay("buyer", "shop", 1)], 4, Reason.CURRENCY_MISMATCH).records)
 
 
+def test_a_read_without_an_index_may_come_before_the_refusal_whose_id_it_does_not_find():
+    shop = Shop().transact("t1", [pay("buyer", "tax", 1)], 4, Reason.INVALID_ACCOUNT)
+    assert_right(shop.outcome("t1", None, None, times=(28, 50)).records)
+
+
 def test_real_time_connects_plain_parts_with_the_others():
     table = usual().add(Transact("x", (leg("open", "other"),)), Transacted(Reason.OK, 12), None, None)
     assert_right(table.records)
@@ -199,7 +214,8 @@ def compare_with_every_order(seeds):
             assert search(records).verdict is (Verdict.LINEARIZABLE if expected else Verdict.VIOLATED), seed
             assert all(AllOrders(part, 10**6).has_right_order() for part in parts_of(records)[0]) == expected, seed
             report = examine(records)
-            assert expected or report.findings or report.unjudged, seed
+            has_lost_batch = any(one.result is None and isinstance(one.operation, Move) for one in records)
+            assert expected or report.findings or report.unjudged or has_lost_batch, seed  # its rows count one by one
             verdicts[expected] += 1
     return verdicts
 

@@ -10,7 +10,7 @@ So the order that the bank really had is still allowed afterwards. The places ar
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -38,6 +38,11 @@ from bankd.types import ROW_ID_CONFLICT, AtLeast, Lease, Linearizable
 UNDECIDED: Final = -1  # in place of a log index: the answer records nothing, or does not say where
 
 
+class Carrier(NamedTuple):
+    call: Call
+    asked: Operation  # with one id: a row of a batch is a transaction here
+
+
 @attrs.frozen
 class Placed:
     """The calls of a part, with places as their times. `origins` has the real call of each, by its number.
@@ -59,8 +64,8 @@ class Claims:
     drift_ppm_max: int = 0
     findings: list[Finding] = attrs.field(factory=list)
     unindexed: int = 0  # how many answers name no log index
-    # The calls that may have decided an id. Of equal ones, only the first is here.
-    _carriers: dict[Name, list[Call]] = attrs.field(factory=lambda: defaultdict(list))
+    # The rows that may have decided an id. Of equal calls, only the first is here.
+    _carriers: dict[Name, list[Carrier]] = attrs.field(factory=lambda: defaultdict(list))
     _decided: dict[Name, tuple[int, Call]] = attrs.field(factory=dict)
     _claimed: dict[Name, list[Call]] = attrs.field(factory=dict)  # each different answer, as a call of its own
     _exact: list[tuple[int, Call, Call]] = attrs.field(factory=list)  # a place, the call there, and the real call
@@ -68,13 +73,13 @@ class Claims:
     _claims: set[Call] = attrs.field(factory=set)
 
     def __attrs_post_init__(self) -> None:
-        carried: dict[Operation, set[Name]] = defaultdict(set)
+        carried: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
         for call in self.part.calls:
             known = carried[call.operation]
-            for row, key in enumerate(_keys(call)):
-                if key not in known and not _is_conflict(call, row):
-                    known.add(key)
-                    self._carriers[key].append(call)
+            for row, (key, asked) in enumerate(zip(_keys(call), _units(call.operation), strict=False)):
+                if (row, key) not in known and not _is_conflict(call, row):
+                    known.add((row, key))
+                    self._carriers[key].append(Carrier(call, asked))
         for call in self.part.returns:
             if isinstance(call.operation, Balance | OutcomeOf):
                 self._read(call, call.operation)
@@ -86,12 +91,13 @@ class Claims:
 
     def placed(self, bounds: Bounds) -> Placed:
         """`bounds` must come from `real_time` after all parts have added to it."""
+        ranged: list[tuple[int, int | None, Call, Call]]  # the first place, the last one, the call, the real call
         ranged = [(place, place, call, origin) for place, call, origin in _with_reads_joined(self._exact)]
         for call, origin in self._loose:
-            first = bounds.place_min(call.call_ns)
             if call.return_ns is None:
-                ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))  # type: ignore[arg-type]
+                ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))
             else:
+                first = bounds.place_min(call.call_ns)
                 ranged.append((first, max(first, bounds.place_max(call.return_ns)), call, origin))
         ranged.sort(key=lambda one: one[0])
         calls = [
@@ -111,7 +117,7 @@ class Claims:
             if index == UNDECIDED:
                 self._add(one, call)
                 continue
-            self._decide(key, index, call, self._carriers[key][0].call_ns)
+            self._decide(key, index, call, self._carriers[key][0].call.call_ns)
             if _differ_in_codes(one, self._carriers[key]):
                 self._add(one, call)
                 continue
@@ -125,7 +131,7 @@ class Claims:
         """The rows of a batch stay together, unless another call may have decided some of them."""
         carriers = [self._carriers[key] for _, _, one in new for key in _keys(one)]
         if len(new) > 1 and len({index for _, index, _ in new}) == 1 and all(len(ones) == 1 for ones in carriers):
-            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), carriers[0][0])]
+            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), carriers[0][0].call)]
         else:
             claims = [(index, one, _first_with(one, ones)) for (_, index, one), ones in zip(new, carriers, strict=True)]
         for index, claim, origin in claims:
@@ -205,15 +211,13 @@ def _answers(call: Call) -> Iterator[tuple[int, Call]]:
             yield UNDECIDED, call
 
 
-def _first_with(claim: Call, carriers: Sequence[Call]) -> Call:
+def _first_with(claim: Call, carriers: Sequence[Carrier]) -> Call:
     """The first of these calls that asked for what the claim has."""
-    if len(carriers) == 1:
-        return carriers[0]
-    wanted = _units(claim.operation)[0]
-    return next(call for call in carriers if wanted in _units(call.operation))
+    [own] = _units(claim.operation)
+    return next(call for call, asked in carriers if asked == own)
 
 
-def _differ_in_codes(answered: Call, carriers: Sequence[Call]) -> bool:
+def _differ_in_codes(answered: Call, carriers: Sequence[Carrier]) -> bool:
     """Whether its id was also sent with other codes alone.
 
     That is a retry once the default currency has such a code (K25). Before, the two are decided differently, and no
@@ -222,8 +226,7 @@ def _differ_in_codes(answered: Call, carriers: Sequence[Call]) -> bool:
     if len(carriers) == 1 or isinstance(answered.operation, Open):
         return False
     [own] = _units(answered.operation)
-    others = [one for call in carriers for one in _units(call.operation) if one != own]
-    return _without_codes(own) in map(_without_codes, others)
+    return any(asked != own and _without_codes(asked) == _without_codes(own) for _, asked in carriers)
 
 
 def _without_codes(unit: Operation) -> object:

@@ -53,11 +53,15 @@ class LogOrders(AllOrders):
             raise _NoOrder
 
     def _idle_ordered(self, state: State, in_progress: Sequence[Call]) -> State:
-        """A refusal records its ids and changes nothing else. So it can come as soon as it fits."""
+        """A refusal records its ids and changes nothing else. So it can come as soon as it fits.
+
+        Only a read that does not find one of these ids must come before it.
+        """
+        state = super()._idle_ordered(state, [call for call in in_progress if call.number not in self._claims])
         for call in in_progress:
             if call.number in self._refusals:
                 state = self._ordered(state, call) or state
-        return super()._idle_ordered(state, [call for call in in_progress if call.number not in self._claims])
+        return state
 
 
 def _is_refusal(call: Call) -> bool:
