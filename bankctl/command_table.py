@@ -105,9 +105,10 @@ Shows the changes in the order of the log, and waits for the next one. If the no
 change. To continue after a restart, pass the position of the last change that you handled with --after. With -o json, each line is a JSON object.
 Ctrl-C ends the command with exit code 130."""
 IMPORT_ABOUT: Final = """\
-CSV files name their columns: account, and optionally initial_balance, with decimal amounts. JSON lines have it in minor units: {"account":"a","initial_balance":1250}.
+CSV files name their columns: account, and optionally initial_balance, currency, floor, ceiling, state and labels. Amounts have the decimals of the currency,
+and a floor or a ceiling may be none. JSON lines have minor units: {"account":"a","floor":-1250,"labels":{"tier":"gold"}}.
 Files are read as spreadsheets and Windows save them. All rows are checked before the first account is opened. Run the command again after a crash: it
-continues, and says which accounts it had opened before."""
+continues, and says which accounts it had opened before. An account that exists with other settings is reported, and not changed."""
 EXPORT_ABOUT: Final = """\
 Writes what `bankctl watch --after 0` shows, up to the moment when the command started. If it is interrupted, run it again: it continues after the last
 complete line. In the same way it adds new changes to an older file; --since counts only for a new one. A file that is from another bank, or was exported with another --account, is refused.
@@ -157,8 +158,8 @@ COMMANDS: Final = (
     CLOSE_ACCOUNT,
     Command(
         ("account", "import"), "open the accounts of a file", "bankctl.commands.account_import:import_accounts",
-        ("account import accounts.csv", "account import - --format jsonl < accounts.jsonl"), (FILE,),
-        (FILE_FORMAT, ENCODING, IGNORE), about=IMPORT_ABOUT, timeout_s=None,
+        ("account import accounts.csv --dry-run", "account import - --format jsonl < accounts.jsonl"), (FILE,),
+        (FILE_FORMAT, ENCODING, IGNORE, DECIMAL_MARK, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
         ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts:show",

@@ -4,12 +4,12 @@ A question that fails raises BankError, or CommandFailed when the time is up. Re
 is named.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankd.client import Account, Balance, Change, Transfer
+from bankd.client import Account, Change, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError
 from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LogIndex, TransferStatus
@@ -56,23 +56,25 @@ class Lookups:
 
         This takes a question for each account, or a list of all. If `currencies` has only one, every account has that.
         """
-        found = self._find_accounts(names, self._at_least)
+        found = {one.account: one for one in self.existing(names, self._at_least)}
         currencies = self.currencies(at_least=max([one.index for one in found.values()], default=None))
         by_code = {currency.code: currency for currency in currencies}
         return {name: by_code[one.currency] if one.currency else currencies[0] for name, one in found.items()}
 
-    def _find_accounts(self, names: Collection[str], at_least: int | None) -> Mapping[str, Account | Balance]:
-        """Ask for each of these accounts, or list all if that is faster."""
-        bank = self._context.bank
-        accounts = bank.cluster.node_status(timeout_s=self._left_s()).accounts if len(names) > ONE_BY_ONE_MAX else 0
-        if not 0 < accounts < len(names) * LISTED_IN_TIME_OF_ONE:
-            return self._ask_each("get_balance", names, at_least=at_least)
+    def existing(self, names: Collection[str], at_least: int | None) -> Iterable[Account]:
+        """Those of these accounts that exist. It asks for each, or lists all if that is faster."""
+        bank, is_many = self._context.bank, len(names) > ONE_BY_ONE_MAX
+        if (
+            not is_many
+            or bank.cluster.node_status(timeout_s=self._left_s()).accounts >= len(names) * LISTED_IN_TIME_OF_ONE
+        ):
+            return self.settings(names, at_least=at_least)
         wanted, index = set(names), self._context.last_index() if at_least is None else at_least
-        return {one.account: one for one in self._all_accounts(index) if one.account in wanted}
+        return (one for one in self._all_accounts(index) if one.account in wanted)
 
     def balances(self, names: Collection[str], index: int) -> Mapping[str, int]:
         """What each account held right after this log index. Those that did not exist then are left out."""
-        found = self._find_accounts(names, index)
+        found = {one.account: one for one in self.existing(names, index)}
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
         for change in self._changes(index, last_index) if last_index > index else ():  # that others made meanwhile

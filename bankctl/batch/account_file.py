@@ -1,87 +1,153 @@
-"""Read a file of accounts to open: every row is checked before the first is sent. Pure.
+"""Read a file of accounts to open: every row is checked before the first is sent. This module does no I/O.
 
-It has the forms of a file of payments (`reader`), with the columns `account` and, if wanted, `initial_balance`.
+It has the forms of a file of payments (`reader`), with the column `account`. The other columns are optional: the
+opening balance, the currency and the settings.
 
-The id of the request that opens an account follows from the row: from the account and its balance. So the same row
-opens the account once, in whatever file it stands, and a later run learns when that was.
+The id of the request that opens an account follows from the values of its row. So the same row opens the account once,
+in whatever file it stands, and a later run learns when that was. Values that are the defaults do not count.
 
 An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row
 with the total.
 
-A file that `bankctl account list` wrote has the column `created_index`. Its accounts are taken exactly as they are.
+The accounts in a file that bankctl wrote are taken exactly as they are (`account_lists`).
 """
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, cached_property, lru_cache, partial
 from hashlib import sha256
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
-from bankctl.batch.csv_file import column_names, csv_records
-from bankctl.batch.json_file import json_records
-from bankctl.batch.layout import Cells, Layout, tidy
-from bankctl.batch.reader import BatchInvalid, Fault, read_content, to_text
+from bankctl.batch.account_lists import SETTINGS, Record, account_records, is_written_by_bankctl
+from bankctl.batch.amounts import Amounts, name_of
+from bankctl.batch.layout import tidy, words
+from bankctl.batch.payment import BatchInvalid, Fault
+from bankctl.batch.reader import read_content, to_labels, to_text
 from bankctl.batch.reading import Reading
-from bankctl.money import parse_money
+from bankd.client import Account
+from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
-from bankd.types import BALANCE_MAX
+from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, AccountState, Currency, frozen
 
-ACCOUNTS: Final = Layout(
-    ("account", "initial_balance"),
-    ("account",),
-    "initial_balance",
-    "an account",
-    "call the column with the opening balances initial_balance",
-)
-_TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b.*", re.IGNORECASE)
-LISTING: Final = attrs.evolve(ACCOUNTS, columns=(*ACCOUNTS.columns, "created_at"))
-LISTED: Final = "created_index"
-_JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
+REMEMBERED_CELLS: Final = 1024  # most files have few different settings, and each is read only once
+
+_TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b.*", re.IGNORECASE)
+_AMOUNTS: Final = ("initial_balance", "floor", "ceiling")
+_NO_BOUND: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
+
+Currencies = Callable[[], Sequence[Currency]]  # all that the bank has, the default one first
 
 
 @attrs.frozen
+class Settings:
+    """The currency and the settings of an account."""
+
+    currency: Currency = DEFAULT_CURRENCY
+    floor: int = 0
+    ceiling: int = NO_CEILING
+    state: AccountState = AccountState.OPEN
+    labels: str = ""  # packed (`core.labels`)
+    stated: frozenset[str] = frozenset()  # the columns in which the row has a value
+
+    @property
+    def code(self) -> str:
+        """What a request calls the currency."""
+        return "" if self.currency.is_default else self.currency.code
+
+    @cached_property
+    def id_values(self) -> str:
+        """What a request id is computed from, so its form never changes. It is empty for the defaults."""
+        values = (self.code, self.floor, self.ceiling, self.state.value, self.labels)
+        return "".join([f"\0{value}" for value in values]) if self.code or self.changes else ""
+
+    @property
+    def changes(self) -> dict[str, Any]:
+        """The settings that are not the defaults, as the arguments of a leg."""
+        own = {name: getattr(self, name) for name in SETTINGS if getattr(self, name) != getattr(DEFAULTS, name)}
+        return own | {"labels": unpack_labels(self.labels)} if self.labels else own
+
+    def differences(self, account: Account, columns: Collection[str]) -> tuple[str, ...]:
+        """Return those of the columns in which an account has other values."""
+        mine = {"currency": self.currency.code, "labels": unpack_labels(self.labels)}
+        return tuple([name for name in columns if mine.get(name, getattr(self, name)) != getattr(account, name)])
+
+
+DEFAULTS: Final = Settings()
+
+
+@frozen
 class NewAccount:
     line: int
     account: str
     initial_balance: int
     has_balance: bool  # the row says what it is
     former: str = ""  # the account of the former reading (`reading`), if that is another one
+    settings: Settings = DEFAULTS
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether the account has the default currency and the default settings."""
+        return not self.settings.id_values
+
+    @property
+    def is_leg(self) -> bool:
+        """Whether a leg opens the account. `CreateAccount` takes no settings, and a leg no opening balance."""
+        return not self.initial_balance and not self.is_plain
+
+    @property
+    def has_two_writes(self) -> bool:
+        return self.initial_balance > 0 and not self.is_plain
 
     @property
     def request_id(self) -> str:
-        row = f"{self.account}\0{self.initial_balance}"
+        row = f"{self.account}\0{self.initial_balance}{self.settings.id_values}"
         return f"import-{sha256(row.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
 def read_accounts(
-    content: bytes, file_format: str, *, code_page: str | None = None, ignored: Collection[str] = ()
+    content: bytes,
+    file_format: str,
+    *,
+    code_page: str | None = None,
+    ignored: Collection[str] = (),
+    decimal_mark: str = "",
+    currencies: Currencies = lambda: (DEFAULT_CURRENCY,),
 ) -> list[NewAccount]:
-    """All accounts of the file. Raises BatchInvalid: with every fault that was found."""
-    read = partial(_read_text, file_format=file_format, ignored=ignored)
-    return read_content(content, code_page, read, lambda row: row.account.isascii())
+    """Return all accounts of the file. `currencies` is called only if the file names a currency or has settings.
+
+    Raises:
+      BatchInvalid: with every fault that was found.
+    """
+    read = partial(_read_text, file_format == "csv", ignored, decimal_mark, cache(currencies))
+    return read_content(content, code_page, read, lambda row: (row.account + row.settings.labels).isascii())
 
 
-def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[NewAccount]:
-    is_csv = file_format == "csv"
-    records = csv_records if is_csv else json_records
-    reading = Reading(is_csv, is_exact=_is_listing(text, is_csv=is_csv))
-    former = reading.former(text)
+def _read_text(
+    is_csv: bool, ignored: Collection[str], mark: str, currencies: Currencies, text: str
+) -> list[NewAccount]:
+    reading = Reading(is_csv, is_exact=is_written_by_bankctl(text, is_csv=is_csv))
+    records = partial(account_records, text, reading, ignored)
+
+    def amount_cells() -> Iterator[str]:
+        return (str(one[name]) for _, one in records() if isinstance(one, dict) for name in _AMOUNTS if name in one)
+
+    reader = _RowReader(
+        reading, reading.former(text), Amounts(amount_cells, stated=mark, is_exact=reading.is_exact), currencies
+    )
     rows: list[NewAccount] = []
     faults: list[Fault] = []
     ends_with_account = False  # the last row says when it was opened, so it is no total, whatever its name
-    for line, cells in records(text, LISTING if reading.is_exact else ACCOUNTS, ignored):
+    for line, record in records():
         try:
-            if isinstance(cells, ValueError):
-                raise cells
-            ends_with_account = any(cells[len(ACCOUNTS.columns) :])
-            if ACCOUNTS.money in ignored:  # a column that is known is read otherwise
-                cells = (cells[0], None)
-            rows.append(_new_account(line, cells, reading, former))
+            if isinstance(record, ValueError):
+                raise record
+            ends_with_account = "created_at" in record
+            rows.append(reader.read(line, record))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
     faults += (*_repeated(rows), *_missing_balances(rows), *(() if ends_with_account else _total(rows)))
@@ -92,46 +158,106 @@ def _read_text(text: str, file_format: str, ignored: Collection[str]) -> list[Ne
     return [attrs.evolve(row, former="") if names[row.former] > 1 else row for row in rows]
 
 
-def _is_listing(text: str, *, is_csv: bool) -> bool:
-    """Return whether `bankctl account list` wrote the file."""
-    return LISTED in column_names(text, ACCOUNTS) if is_csv else _JSON_LISTED.search(text) is not None
+class _RowReader:
+    """Reads the rows of one file. Each method raises ValueError: a cell is not what its column says."""
+
+    def __init__(self, reading: Reading, former: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
+        self._reading = reading
+        self._former = former
+        self._amounts = amounts
+        self._currencies = currencies
+        self._amount = lru_cache(REMEMBERED_CELLS)(self._csv_amount)
+        self._known_settings = lru_cache(REMEMBERED_CELLS)(lambda cells: self._settings(dict(cells)))
+
+    def read(self, line: int, record: Record) -> NewAccount:
+        cell = to_text("account", record.get("account", ""))
+        account = former = self._reading.account(cell)
+        with suppress(ValueError):  # the file was refused then
+            former = self._former.account(cell) if self._former else account
+        refusal = validate_account_id(account, system_allowed=False)
+        if not account or refusal is not None:
+            raise ValueError(f"account: {refusal.message if account and refusal else 'an account is missing'}")
+        cells = tuple([(name, record[name]) for name in ("currency", "exponent", *SETTINGS) if name in record])
+        settings = DEFAULTS
+        if cells:  # a JSON value may be a list, and true would be found for 1
+            settings = (
+                self._known_settings(cells)
+                if self._reading.is_csv and not self._reading.is_exact
+                else self._settings(dict(cells))
+            )
+        balance = self._money("initial_balance", record.get("initial_balance"), settings.currency)
+        _check_balance(balance, settings)
+        if former == account or settings.id_values or validate_account_id(former, system_allowed=False):
+            former = ""
+        return NewAccount(line, account, balance, "initial_balance" in record or bool(settings.code), former, settings)
+
+    def _settings(self, record: Record) -> Settings:
+        currency = self._currency(record)
+        floor, ceiling = (self._bound(name, record.get(name), currency) for name in _NO_BOUND)
+        if floor > ceiling:
+            raise ValueError("floor: is above the ceiling (an empty floor is 0)")
+        state = re.sub("[ _]", "-", tidy(to_text("state", record.get("state", ""))).lower()) or AccountState.OPEN
+        if state not in tuple(AccountState):
+            raise ValueError(f"state: {record['state']!r} is not one of {words(list(AccountState))}")
+        labels = to_labels(record.get("labels", ""), self._reading)
+        return Settings(currency, floor, ceiling, AccountState(state), labels, frozenset(record))
+
+    def _currency(self, record: Record) -> Currency:
+        code, currencies = tidy(to_text("currency", record.get("currency", ""))).upper(), self._currencies()
+        currency = next((one for one in currencies if one.code == code), None) if code else currencies[0]
+        exponent = str(record.get("exponent", ""))
+        if currency is None:
+            raise ValueError(
+                f"currency: the bank has no currency {code!r} (add it: bankctl currency add {code} --exponent "
+                f"{exponent or 'DECIMALS'}; to give this code to the default currency, add --default)"
+            )
+        if exponent not in ("", str(currency.exponent)):
+            raise ValueError(f"exponent: is {exponent}, but here {name_of(currency)} has {currency.exponent}")
+        return currency
+
+    def _bound(self, column: str, cell: object, currency: Currency) -> int:
+        text = tidy(cell).lower() if isinstance(cell, str) else cell
+        if text is None or text == "":
+            return int(getattr(DEFAULTS, column))
+        return _NO_BOUND[column] if text == "none" else self._money(column, cell, currency)
+
+    def _money(self, column: str, cell: object, currency: Currency) -> int:
+        is_bound = column in _NO_BOUND
+        try:
+            if cell is None:
+                return 0
+            return self._amount(cell, currency, is_bound) if self._reading.is_csv else _json_amount(cell, is_bound)
+        except ValueError as error:
+            raise ValueError(f"{column}: {error}{f' (for no {column}, write none)' if is_bound else ''}") from None
+
+    def _csv_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
+        written = self._amounts.read(str(cell).removeprefix("'") if is_signed else str(cell), signed=is_signed)
+        return written.minor_units(self._currencies()[0] if written.signs and currency.is_default else currency)
 
 
-def _new_account(line: int, cells: Cells, reading: Reading, former: Reading | None) -> NewAccount:
-    """Raises ValueError: a cell has another type, or is not what its column says."""
-    cell = to_text("account", cells[0])
-    account = former_account = reading.account(cell)
-    with suppress(ValueError):  # the file was refused then
-        former_account = former.account(cell) if former else account
-    refusal = validate_account_id(account, system_allowed=False)
-    if not account or refusal is not None:
-        raise ValueError(f"account: {refusal.message if account and refusal else 'an account is missing'}")
-    is_empty = cells[1] is None or cells[1] == ""
-    try:
-        balance = 0 if is_empty else _csv_balance(cells[1]) if reading.is_csv else _json_balance(cells[1])
-    except ValueError as error:
-        raise ValueError(f"initial_balance: {error}") from None
-    if former_account == account or validate_account_id(former_account, system_allowed=False):
-        former_account = ""
-    return NewAccount(line, account, balance, not is_empty, former_account)
-
-
-def _csv_balance(cell: object) -> int:
-    return parse_money(tidy(str(cell)))
-
-
-def _json_balance(cell: object) -> int:
-    """Minor units, as a JSON number or as text."""
-    balance = int(cell) if isinstance(cell, str) and cell.isascii() and cell.isdigit() and len(cell) <= 19 else cell
-    if not isinstance(balance, int) or isinstance(balance, bool) or not 0 <= balance <= BALANCE_MAX:
+def _json_amount(cell: object, is_signed: bool) -> int:
+    """Return minor units, which may be a JSON number or a text."""
+    amount = int(cell) if isinstance(cell, str) and re.fullmatch("-?[0-9]{1,19}", cell) else cell
+    lowest = -BALANCE_MAX if is_signed else 0
+    if not isinstance(amount, int) or isinstance(amount, bool) or not lowest <= amount <= BALANCE_MAX:
         raise ValueError(
-            f"must be a whole number of minor units (1250 for 12.50) from 0 to {BALANCE_MAX}, not {cell!r}"
+            f"must be a whole number of minor units (1250 for 12.50) from {lowest} to {BALANCE_MAX}, not {cell!r}"
         )
-    return balance
+    return amount
+
+
+def _check_balance(balance: int, settings: Settings) -> None:
+    if balance and settings.code:
+        raise ValueError(
+            f"initial_balance: only the default currency has opening balances, not {settings.code} "
+            "(open the account with 0, and pay it from an account with the floor none)"
+        )
+    if balance and settings.state is AccountState.CLOSED:
+        raise ValueError("state: an account with an opening balance cannot be closed (add --ignore state)")
 
 
 def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
-    if any(row.has_balance for row in rows):
+    if any(row.has_balance and not row.settings.code for row in rows):
         for row in rows:
             if not row.has_balance:
                 yield Fault(

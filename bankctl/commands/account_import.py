@@ -1,29 +1,37 @@
 """`account import`: open the accounts of a file, one result line each.
 
 All rows are checked first. Sending the same file again opens nothing twice, because the id of a request follows from
-its row.
+its row. If the file has currencies or settings, the accounts that exist are compared with it, and never changed.
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import Final
 
-import attrs
-
-from bankctl.batch.account_file import ACCOUNTS, NewAccount, read_accounts
-from bankctl.batch.reader import BatchInvalid, ignored_options
-from bankctl.batch.tally import CONTINUES_AFTER, IN_DOUBT, NOT_SENT, Tally, error_words
+from bankctl.batch.account_file import NewAccount, read_accounts
+from bankctl.batch.account_lists import ACCOUNTS, SETTINGS
+from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, transaction_of
+from bankctl.batch.payment import BatchInvalid
+from bankctl.batch.reader import ignored_options
+from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
 from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.batch import form_of, read_file, refuse_file
-from bankctl.errors import OutOfTime, exit_code
-from bankctl.load_generator import for_each, run_tasks
-from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row
+from bankctl.commands.dry_run import AsOf, choose_index, head_of, warn_of
+from bankctl.errors import OutOfTime
+from bankctl.lookups import Lookups
+from bankctl.printing.columns import CURRENCY, INT, MONEY, TEXT, YES_NO, Column, Row, currency_values, money_in
 from bankctl.printing.output import Listing
-from bankd.client import Account, BankClient
-from bankd.errors import AccountExists, AccountNotFound, BankError, Exit, OutcomeUnknown, Unavailable
-from bankd.units import format_money
+from bankd.client import Account
+from bankd.errors import AccountExists, BankError, Code, Exit, NotAllowed, Refusal
+from bankd.types import LINEARIZABLE
 
 GO_ON: Final = "run the same command again: no account is opened twice"
+EXISTS: Final = "ACCOUNT_EXISTS"
+OTHER_SETTINGS: Final = Refusal(Code.ALREADY_EXISTS, EXISTS, "the account has other settings now")
+DENIED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "PERMISSION_DENIED",
+    "this caller may not give the accounts these settings; nothing was sent",
+)
 
 COLUMNS: Final = (
     Column("row", INT),
@@ -33,110 +41,147 @@ COLUMNS: Final = (
     Column("index", INT),
     Column("repeated", YES_NO),  # this row opened it before, and nothing changed now; absent: it did not
     Column("error", TEXT),
+    *CURRENCY,
+    Column("differs", TEXT, rare=True),  # the columns in which the account that exists has other values, with commas
 )
-Outcome = Account | BankError
 
 
 def import_accounts(
-    context: CommandContext, *, file: str, format: str | None, encoding: str | None, ignore: tuple[str, ...]
+    context: CommandContext,
+    *,
+    file: str,
+    format: str | None,
+    encoding: str | None,
+    ignore: tuple[str, ...],
+    decimal_mark: str | None,
+    dry_run: bool,
 ) -> Exit:
-    content = read_file(context, file)
+    content, form, currencies = read_file(context, file), form_of(file, format), Lookups(context).currencies
     try:
-        accounts = read_accounts(content, form_of(file, format), code_page=encoding, ignored=ignore)
+        accounts = read_accounts(
+            content, form, code_page=encoding, ignored=ignore, decimal_mark=decimal_mark or "", currencies=currencies
+        )
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
-    for sentence in ignored_options(content, form_of(file, format), ACCOUNTS, encoding, ignore):
+    for sentence in ignored_options(content, form, ACCOUNTS, encoding, ignore):
         context.printer.warn(sentence)
-    tally = Tally(context, file, len(accounts), GO_ON)
-    context.printer.listing(Listing("rows", COLUMNS, results(context, accounts, tally), line_of))
+    if decimal_mark and form != "csv":
+        context.printer.warn("--decimal-mark is ignored: amounts in JSON are minor units")
+    del content
+    tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else GO_ON)
+    as_of = choose_index(context, LINEARIZABLE) if dry_run else None
+    run = Import(context, accounts, tally, as_of)
+    head = None if as_of is None else head_of(as_of)
+    context.printer.listing(Listing("rows", COLUMNS, run.results(), line_of, head, is_wide=bool(run.compared)))
+    if as_of is not None and run.dry is not None:
+        warn_of(context, as_of, run.dry.index, is_denied=run.dry.is_denied)
     return tally.finish()
 
 
-def results(context: CommandContext, accounts: Sequence[NewAccount], tally: Tally) -> Iterator[Row]:
-    """Open the accounts, and yield a result for each, in order."""
-    last_index = context.last_index() if accounts else 0
-    for start, chunk in tally.chunks(accounts):
-        outcomes = open_chunk(context, tally, chunk)
-        rows = [row_of(start + place + 1, row, outcomes[place], last_index) for place, row in enumerate(chunk)]
-        errors = [outcome if isinstance(outcome, BankError) else None for outcome in outcomes]
-        tally.add([(str(row["status"]), error) for row, error in zip(rows, errors, strict=True)])
-        for row, shown in zip(chunk, rows, strict=True):
-            if shown["account"] != row.account:
-                context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.former!r}")
-        yield from rows
+class Import:
+    """Opens the accounts, and gives a result for each, in order. With `as_of`, it is a dry run."""
 
+    def __init__(
+        self, context: CommandContext, accounts: Sequence[NewAccount], tally: Tally, as_of: AsOf | None
+    ) -> None:
+        self.dry = None if as_of is None else DrySender(context, as_of.index)
+        # A column without any value says nothing, so an account may have anything there.
+        stated = {name for one in {row.settings.stated for row in accounts} for name in one}
+        self.compared = ["currency", *filter(stated.__contains__, SETTINGS)] if stated else []
+        self._context = context
+        self._accounts = accounts
+        self._tally = tally
+        self._last_index = 0  # of the log before the first row was sent
+        self._differences: dict[str, tuple[str, ...]] = {}  # of the accounts that existed then
+        self._updated: set[str] = set()  # those of them that have had an update, if their rows have one
 
-def open_chunk(context: CommandContext, tally: Tally, chunk: Sequence[NewAccount]) -> list[Outcome]:
-    outcomes: list[Outcome] = [Unavailable(NOT_SENT)] * len(chunk)
-    if tally.may_send:
-        tally.sending(len(chunk))
-        try:
-            run_tasks(lambda: open_side_by_side(context, chunk, outcomes))
-        except KeyboardInterrupt:
-            tally.is_interrupted = True
-    return outcomes
+    def results(self) -> Iterator[Row]:
+        if self._accounts:
+            self._prepare()
+        for start, chunk in self._tally.chunks(self._accounts):
+            openings = [Opening(row, row.account not in self._updated) for row in chunk]
+            self._open(openings)
+            judged = [self._judge(opening) for opening in openings]
+            self._tally.add([(str(row["status"]), error) for row, error in judged])
+            for number, (sent, (row, error)) in enumerate(zip(chunk, judged, strict=True), start + 1):
+                if row["account"] != sent.account:
+                    self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.former!r}")
+                reason = None if error is None or error.reason == NOT_SENT.reason else error.reason
+                currency = currency_values(sent.settings.currency.code, sent.settings.currency.exponent)
+                yield {**row, "row": number, "initial_balance": sent.initial_balance, "error": reason, **currency}
 
+    def _prepare(self) -> None:
+        """Ask what must be known before the first row is sent. Raises BankError."""
+        self._last_index = self._context.last_index() if self.dry is None else self.dry.index
+        if self.dry is None:
+            self._refuse_half_done()
+        rows = {row.account: row for row in self._accounts} if self.compared else {}
+        for account in Lookups(self._context).existing(rows, self._last_index) if rows else ():
+            row = rows[account.account]
+            if differences := row.settings.differences(account, self.compared):
+                self._differences[row.account] = differences
+            if account.updated_index and row.has_two_writes:
+                self._updated.add(row.account)
 
-async def open_side_by_side(context: CommandContext, chunk: Sequence[NewAccount], outcomes: list[Outcome]) -> None:
-    """Fill in `outcomes`. After a failure of the cluster no further row begins: each would wait as long again."""
-    has_failed = False
+    def _refuse_half_done(self) -> None:
+        """Raise BankError if accounts would be opened without their settings, because these are denied or too new."""
+        rows = [row for row in self._accounts if row.has_two_writes]
+        rows = rows or [row for row in self._accounts if row.is_leg][:1]
+        for start in range(0, len(rows), CHUNK_ROWS):
+            requests = map(transaction_of, rows[start : start + CHUNK_ROWS])
+            if self._context.bank.dry_run(requests, timeout_s=self._context.at_most_s(LOOK_UP_S)).denied:
+                raise NotAllowed(DENIED)
 
-    async def open_one(place: int) -> None:
-        nonlocal has_failed
-        if has_failed:
-            return
-        try:
-            timeout_s = context.left_s() or LOOK_UP_S
-            outcomes[place] = OutcomeUnknown(IN_DOUBT)
-            outcomes[place] = await open_account(bank, chunk[place], timeout_s)
-        except OutOfTime:
-            has_failed = True
-        except BankError as error:
-            outcomes[place] = error
-            has_failed |= exit_code(error) not in CONTINUES_AFTER
+    def _open(self, openings: Sequence[Opening]) -> None:
+        if self.dry is not None:
+            self.dry.send(openings)
+        elif self._tally.may_send:
+            self._tally.sending(len(openings))
+            try:
+                send(self._context, openings)
+            except OutOfTime:
+                pass
+            except KeyboardInterrupt:
+                self._tally.is_interrupted = True
 
-    async with context.make_client(BankClient) as bank:
-        await for_each(range(len(chunk)), open_one)
+    def _judge(self, opening: Opening) -> tuple[Row, BankError | None]:
+        """Return the values of a row that follow from its outcome, and its error."""
+        outcome, update, name = opening.outcome, opening.update, opening.row.account
+        differs = ",".join(self._differences.get(name, ())) or None
+        if isinstance(outcome, BankError):
+            if outcome.reason != EXISTS:
+                return {"account": name, "status": self._refused(outcome)}, outcome
+            how = "with other settings" if differs else "and was opened in another way"
+            return {"account": name, "status": f"exists already, {how}", "differs": differs}, outcome
+        is_repeated = self._is_repeated(outcome)
+        row: Row = {
+            "account": outcome.account if isinstance(outcome, Account) else name,
+            "index": outcome.index if is_repeated or self.dry is None else None,
+        }
+        if isinstance(update, BankError):
+            return {**row, "status": self._would(f"opened without its settings: {error_words(update.reason)}")}, update
+        if not is_repeated:
+            return {**row, "status": self._would("opened")}, None
+        if update is not None and not self._is_repeated(update):
+            return {**row, "status": f"already opened, {self._would('given its settings')}"}, None
+        if differs:
+            status = "already opened, and has other settings now"
+            return {**row, "status": status, "repeated": True, "differs": differs}, AccountExists(OTHER_SETTINGS)
+        return {**row, "status": "already opened", "repeated": True}, None
 
+    def _refused(self, error: BankError) -> str:
+        return error_words(error.reason) if self.dry is None else f"would be refused: {error_words(error.reason)}"
 
-async def open_account(bank: BankClient, row: NewAccount, timeout_s: float) -> Account:
-    """Open the account, unless this row opened one before under its former name: its money would exist twice.
+    def _would(self, words: str) -> str:
+        return words if self.dry is None else f"would be {words}"
 
-    Raises BankError.
-    """
-
-    async def create(row: NewAccount) -> Account:
-        return await bank.create_account(
-            row.account, initial_balance=row.initial_balance, request_id=row.request_id, timeout_s=timeout_s
-        )
-
-    if row.former:
-        with suppress(AccountNotFound, AccountExists):
-            # The account exists, so the request opens nothing. Its answer shows whether it was this request that did.
-            if (await bank.get_account(row.former, timeout_s=timeout_s)).initial_balance == row.initial_balance:
-                return await create(attrs.evolve(row, account=row.former))
-    return await create(row)
-
-
-def row_of(number: int, row: NewAccount, outcome: Outcome, last_index: int) -> Row:
-    known: Row = {"row": number, "account": row.account, "initial_balance": row.initial_balance}
-    if isinstance(outcome, AccountExists):
-        return {**known, "status": "exists already, and was opened in another way", "error": outcome.reason}
-    if isinstance(outcome, BankError):
-        error = None if outcome.reason == NOT_SENT.reason else outcome.reason
-        return {**known, "status": error_words(outcome.reason), "error": error}
-    # The index shows a repeat also where the answer does not: from a node of 0.1.0, and after a lost answer.
-    is_repeated = outcome.repeated or outcome.index <= last_index
-    status = "already opened" if is_repeated else "opened"
-    return {
-        **known,
-        "account": outcome.account,
-        "status": status,
-        "index": outcome.index,
-        "repeated": is_repeated or None,
-    }
+    def _is_repeated(self, outcome: Outcome) -> bool:
+        # The index shows a repeat also where the answer does not: from a node of 0.1.0, and after a lost answer.
+        return not isinstance(outcome, BankError) and (outcome.repeated or outcome.index <= self._last_index)
 
 
 def line_of(row: Row) -> str:
+    differs = f" ({str(row['differs']).replace(',', ', ')})" if row.get("differs") else ""
     index = f"  index {row['index']}" if row.get("index") else ""
-    return f"{row['row']}  {row['account']}  {format_money(int(str(row['initial_balance'])))}  {row['status']}{index}"
+    balance = money_in(int(str(row["initial_balance"])), row)
+    return f"{row['row']}  {row['account']}  {balance}  {row['status']}{differs}{index}"

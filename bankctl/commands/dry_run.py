@@ -1,38 +1,39 @@
-"""`batch --dry-run`: what would become of the payments of a file, as of one log index. Nothing is sent.
+"""`batch --dry-run`: what would become of the payments of a file, as of one log index. Nothing is recorded.
 
-The ledger's own rules decide, in this process: row after row, so a payment may spend what an earlier row of the file
-has brought.
+A node decides by the ledger's own rules, row after row, so a payment may spend what an earlier row of the file has
+brought. A node that is too old for that is asked for the balances and the ids, and the same rules run in this process.
 """
 
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from random import Random
-from typing import Final
+from typing import Final, cast
 
 import attrs
 
 from bankctl.batch.plan import Plan
-from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, rows_of
+from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, Sums, rows_of, transfers_of
 from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
-from bankctl.errors import exit_code, refusal, usage
+from bankctl.errors import exit_code, refusal
 from bankctl.lookups import Lookups
-from bankctl.outcomes import optional_columns, outcome
-from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old
+from bankctl.outcomes import outcome, refused_words
+from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old, money_in
 from bankctl.printing.output import Listing, Record
-from bankd.client import Transfer, TransferRequest
-from bankd.client.dry_run import DryRun
+from bankd.client import DryRunResult, Transfer, TransferRequest
 from bankd.client.results import read_name, rfc3339
 from bankd.core.columns import OPTIONAL
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.errors import Exit, IdConflict
-from bankd.types import AtLeast, Linearizable, ReadMode, TransferStatus
-from bankd.units import format_money
+from bankd.errors import BankError, Exit, IdConflict
+from bankd.types import AtLeast, Linearizable, LogIndex, ReadMode, Reason
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
-ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *optional_columns(TEXT, later=True))
+ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
 MISSED: Final = 20  # one in 500 million, of a forecast: to send the file pays nothing twice
+DENIED: Final = (
+    "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
+)
 
 
 @attrs.frozen
@@ -52,25 +53,26 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
 
 def dry_run(context: CommandContext, plan: Plan, as_of: AsOf, *, names_ids: bool) -> Exit:
     """Return what the batch would end with. `names_ids`: whether the file has ids of its own."""
-    requests = plan.requests
-    if plan.needs_transactions or any(request.currency for request in requests):
-        raise usage("a dry run cannot decide transactions or other currencies", "nothing was sent")
-    refuse_later_fields(context, requests)
-    results = decide(context, requests, as_of.index, names_ids=names_ids) if requests else []
-    counts: Counter[str] = Counter()
+    decided = decide(context, plan, as_of.index, names_ids=names_ids)
+    results = cast("Sequence[Result]", decided.results)
+    counts, sums = Counter[str](), Sums()
 
     def rows() -> Iterator[Row]:
-        for step, transfer in zip(plan.steps(), results, strict=True):
-            text, kind = words_of(transfer)
-            counts[kind] += 1
-            [row] = rows_of(step, transfer, {}, is_repeated=transfer.repeated)
-            new = {} if transfer.repeated else {"index": None, "time": None}
-            yield {**row, **new, "words": text}
+        for step, result in zip(plan.steps(), results, strict=True):
+            counts[kind := kind_of(result)] += 1
+            if plan.is_wide:
+                sums.add(step, kind)
+            new = {} if result.repeated else {"index": None, "time": None}
+            shown = rows_of(step, result, {}, is_repeated=result.repeated)
+            for row, transfer in zip(shown, transfers_of(step, result), strict=True):
+                yield {**row, **new, "words": words_of(result, transfer, row)}
 
-    context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of)))
+    context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
     context.printer.flush()
+    warn_of(context, as_of, decided.last_index, is_denied=decided.denied)
     found = ", ".join(f"{count} {kind}" for kind, count in counts.items())
-    context.printer.note(f"{len(requests)} rows: {found or 'nothing to do'}")
+    for note in (f"{plan.size}: {found or 'nothing to do'}", *sums.lines()):
+        context.printer.note(note)
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
@@ -79,6 +81,28 @@ def head_of(as_of: AsOf) -> Record:
     row: Row = {"dry_run": True, "as_of_index": as_of.index, "read": name, "age_ms": as_of.age_ms}
     age = "" if as_of.age_ms is None else f" ({name}, {how_old(as_of.age_ms)})"
     return Record(HEAD, row, f"dry run as of index {as_of.index}{age}: nothing is sent")
+
+
+def warn_of(context: CommandContext, as_of: AsOf, last_index: int, *, is_denied: bool) -> None:
+    """Say what the rows of a dry run cannot show."""
+    if last_index != as_of.index:
+        context.printer.warn(f"the bank changed meanwhile, and some rows were decided as of index {last_index}")
+    if is_denied:
+        context.printer.warn(DENIED)
+
+
+def decide(context: CommandContext, plan: Plan, index: int, *, names_ids: bool) -> DryRunResult:
+    """Return the result of each step, as of this log index. Raises BankError and CommandFailed."""
+    if not plan.requests:
+        return DryRunResult((), index, index)
+    refuse_later_fields(context, plan.requests)
+    requests = (step.transaction() for step in plan.steps()) if plan.needs_transactions else plan.requests
+    try:
+        return context.bank.dry_run(requests, read=AtLeast(LogIndex(index)), at_index=index, timeout_s=context.left_s())
+    except BankError as error:
+        if error.reason != "PROGRAM_TOO_OLD" or plan.needs_transactions:
+            raise
+    return DryRunResult(tuple(decide_here(context, plan.requests, index, names_ids=names_ids)), index, index)
 
 
 def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequest]) -> None:
@@ -93,10 +117,12 @@ def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequ
             raise refusal("CLUSTER_VERSION_TOO_LOW", message)
 
 
-def decide(
+def decide_here(
     context: CommandContext, requests: Sequence[TransferRequest], index: int, *, names_ids: bool
 ) -> list[Transfer]:
-    """Ask for all that the outcomes depend on, as of this log index, and decide here. Raises BankError."""
+    """Ask for all that the outcomes depend on, as of this log index, and decide in this process. Raises BankError."""
+    from bankd.client.dry_run import decide_locally  # it loads the whole ledger
+
     ledger = Lookups(context, limit_s=HISTORY_S)
     balances = ledger.balances({name for row in requests for name in (row.source, row.target)}, index)
     recorded: dict[str, Transfer] = {}
@@ -108,7 +134,7 @@ def decide(
         found = [one for one in ledger.transfers(wanted, at_least=index).values() if one.index <= index]
         recorded |= {one.tx_id: one for one in found}
         wanted = {id_ for one in found for id_ in (one.reverses, *one.reversals) if id_} - recorded.keys() - wanted
-    return DryRun(index, balances, list(recorded.values())).transfer_many(requests)
+    return decide_locally(requests, index, balances, list(recorded.values()))
 
 
 def sample(ids: Sequence[str]) -> Sequence[str]:
@@ -124,19 +150,25 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
 
 def line_of(row: Row) -> str:
     """`words` is the outcome with its cause."""
-    amount = format_money(int(str(row["amount"])))
-    return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {row['words']}  id {row['tx_id']}"
+    amount = money_in(int(str(row["amount"])), row)
+    group = f"  transaction {row['group']}" if row["group"] else ""
+    return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {row['words']}  id {row['tx_id']}{group}"
 
 
-def words_of(transfer: Transfer) -> tuple[str, str]:
-    """The outcome with its cause, and in a few words that are counted."""
-    if isinstance(transfer.error, IdConflict):
-        differs = ", ".join(transfer.error.differs)
-        return f"would be an id conflict (recorded with another {differs})", "would be an id conflict"
-    text = outcome(transfer, transfer.missing)
-    kind = text.partition(" (")[0]
-    if not transfer.repeated:
-        return f"would be {text}", f"would be {kind}"
-    is_paid = transfer.status is TransferStatus.COMMITTED_OK
-    word = "already paid" if is_paid else f"already {kind}"
-    return f"{word} on {rfc3339(transfer.time_ns)[:DAY_CHARS]}, nothing would move", word
+def kind_of(result: Result) -> str:
+    """Return the outcome in a few words that are counted."""
+    if result.reason is None:
+        return "would be an id conflict"
+    if result.repeated:
+        return "already paid" if result.ok else f"already {refused_words(result.reason)}"
+    return "would be committed" if result.ok else f"would be {refused_words(result.reason)}"
+
+
+def words_of(result: Result, transfer: Transfer, row: Row) -> str:
+    """Return the outcome of one row of a step, with its cause."""
+    if isinstance(result.error, IdConflict):
+        return f"{kind_of(result)} (recorded with another {', '.join(result.error.differs)})"
+    if result.repeated:
+        return f"{kind_of(result)} on {rfc3339(result.time_ns)[:DAY_CHARS]}, nothing would move"
+    is_innocent = transfer.reason is Reason.OTHER_LEG_REFUSED
+    return f"would be {row['refusal'] if is_innocent else outcome(transfer, transfer.missing)}"

@@ -7,8 +7,6 @@ ledger that decides is the one that a node would use.
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-import attrs
-
 from bankd.client.core import calls
 from bankd.client.results import Transfer, TransferRequest
 from bankd.core.columns import values_of
@@ -64,15 +62,3 @@ def _row(transfer: Transfer, returned: Sequence[int]) -> RecordedRow:
         missing=tuple(map(AccountId, transfer.missing)),
     )
     return RecordedRow(record, sum(returned), len(returned))
-
-
-@attrs.frozen
-class DryRun:
-    """The arguments of `decide_locally` that describe the bank."""
-
-    index: int
-    balances: Mapping[str, int]
-    recorded: Sequence[Transfer]
-
-    def transfer_many(self, requests: Sequence[TransferRequest]) -> list[Transfer]:
-        return decide_locally(requests, self.index, self.balances, self.recorded)

@@ -82,6 +82,8 @@ EFFECTS = {
     },
     "account import new.txt [--format csv]": "1 opened",
     "account import names.csv [--encoding cp1252]": "Zoë  0.00",
+    "account import new.csv [--decimal-mark ,]": "as --decimal-mark says",
+    "account import new.csv [--dry-run]": "would be opened",
     "account import new.csv [--ignore initial_balance]": "eve  0.00",
     "account list [--after ann]": "ann\t",
     "account list [--limit 1]": "bob\t",

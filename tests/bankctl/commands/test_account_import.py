@@ -1,12 +1,18 @@
 """`account import`: a file of accounts in the forms in which people save it, and what a second run says."""
 
+from hashlib import sha256
+
 import pytest
 
 from bankctl.batch.account_file import read_accounts
 from bankctl.batch.reader import BatchInvalid
 from bankctl.commands import account_import
+from bankd.client import NO_CEILING, NO_FLOOR, DryRunResult, SyncBankClient, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.errors import Code, Exit, Refusal
-from tests.client.fake_server import Answer, Refuse
+from bankd.types import DEFAULT_CURRENCY, Currency
+from tests.bankctl.harness import bankctl
+from tests.client.fake_server import Answer, FakeServer, Refuse
 
 CLEAN = "account,initial_balance\nJosé,1250.00\nMüller GmbH,12.50\nalice,0.00\n"
 ACCOUNTS = [("José", 125000), ("Müller GmbH", 1250), ("alice", 0)]
@@ -129,3 +135,174 @@ def test_account_that_another_run_opens_meanwhile_is_already_opened(ask, monkeyp
     monkeypatch.setattr(account_import.CommandContext, "last_index", lambda context: int(first["index"]) - 1)
     [second] = ask("account import - --format csv -o json", stdin=file).json["rows"]
     assert second == {**first, "status": "already opened", "repeated": True}
+
+
+# Currencies and settings
+
+IMPORT = "account import - --format csv"
+SHOP = b"""account,initial_balance,currency,floor,ceiling,state,labels
+ext:yen,,JPY,none,,,
+ann:yen,,jpy,-500,10000,No Debits,"tier=gold,region=eu"
+dinar,0,KWD,-1.2500,,,
+ben,12.50,,-5.00,none,frozen,tier=gold
+plain,1.00,,0,,open,
+"""
+
+
+@pytest.fixture
+def bank(server):
+    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as bank:
+        bank.submit([legs.currency("JPY", exponent=0), legs.currency("KWD", exponent=3)])
+        yield bank
+
+
+def accounts_of(bank):
+    return {
+        one.account: (one.balance, one.currency, one.floor, one.ceiling, one.state, dict(one.labels))
+        for one in bank.iter_accounts()
+        if not one.account.startswith("acct")
+    }
+
+
+def statuses(ran):
+    return [row["status"] for row in ran.json["rows"]]
+
+
+def test_accounts_get_their_currencies_and_settings_and_a_second_run_changes_nothing(ask, server, bank):
+    assert ask(IMPORT, stdin=SHOP).lines[:2] == [
+        "1  ext:yen  0 JPY  opened  index 6",
+        "2  ann:yen  0 JPY  opened  index 6",
+    ]
+    assert accounts_of(bank) == {
+        "ext:yen": (0, "JPY", NO_FLOOR, NO_CEILING, "open", {}),
+        "ann:yen": (0, "JPY", -500, 10000, "no-debits", {"tier": "gold", "region": "eu"}),
+        "dinar": (0, "KWD", -1250, NO_CEILING, "open", {}),
+        "ben": (1250, "", -500, NO_CEILING, "frozen", {"tier": "gold"}),
+        "plain": (100, "", 0, NO_CEILING, "open", {}),
+    }
+    counts = server.bank.ledger.transfer_count, server.bank.ledger.request_count
+    as_json = b"""{"account":"ext:yen","currency":"JPY","floor":"none","ceiling":null,"labels":{}}
+    {"account":"ben","initial_balance":1250,"floor":"-500","state":"frozen","labels":{"tier":"gold"}}"""
+    for form, file in (("csv", SHOP), ("jsonl", as_json), ("csv", b"account,initial_balance\nplain,1\n")):
+        again = ask(f"account import - --format {form} -o json", stdin=file)
+        assert (again.exit, set(statuses(again))) == (Exit.OK, {"already opened"})
+    assert (server.bank.ledger.transfer_count, server.bank.ledger.request_count) == counts
+
+
+def test_ids_never_change():
+    files = (b"account,initial_balance\nann,1\n", b"account,floor,labels\nann,none,a=b\n")
+    rows = (b"ann\x00100", b"ann\x000\x00\x00-9223372036854775808\x009223372036854775807\x00open\x00a\x1fb")
+    ids = [read_accounts(file, "csv")[0].request_id for file in files]
+    assert ids == [f"import-{sha256(row).hexdigest()[:32]}" for row in rows]
+
+
+@pytest.mark.parametrize("flag", ["", "--dry-run"])
+def test_an_account_with_other_settings_is_reported_and_not_changed(ask, bank, flag):
+    ask(IMPORT, stdin=SHOP)
+    bank.update_account("ben", state="open")
+    before = accounts_of(bank)
+    edited = SHOP.replace(b"-500,10000", b"-600,20000").replace(b"plain,1.00,,0", b"plain,1.00,,-1")
+    ran = ask(f"{IMPORT} {flag}", stdin=edited)
+    assert [line.split("  ")[3] for line in ran.lines[-5:]] == [
+        "already opened",
+        "exists already, with other settings (floor, ceiling)",
+        "already opened",
+        "already opened, and has other settings now (state)",
+        "exists already, with other settings (floor)",
+    ]
+    assert (ran.exit, accounts_of(bank)) == (Exit.REFUSED, before)
+
+
+@pytest.mark.parametrize(
+    ("by_hand", "status", "floor"),
+    [(None, "already opened, given its settings", -500), (-7, "already opened, and has other settings now", -7)],
+)
+def test_a_run_that_ends_between_balance_and_settings_is_completed_unless_the_account_was_updated(
+    ask, server, bank, by_hand, status, floor
+):
+    file = b"account,initial_balance,floor\nben,12.50,-5.00\n"
+    server.script(*[Answer()] * 5, Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "no")))
+    cut = ask(f"{IMPORT} -o json", stdin=file)
+    assert (cut.exit, statuses(cut)) == (Exit.NOT_ALLOWED, ["opened without its settings: permission denied"])
+    if by_hand:
+        bank.update_account("ben", floor=by_hand)
+    assert statuses(ask(f"{IMPORT} -o json", stdin=file)) == [status]
+    assert accounts_of(bank)["ben"][:3] == (1250, "", floor)
+
+
+def test_nothing_is_opened_if_its_settings_could_not_follow(ask, server, bank, monkeypatch):
+    file = b"account,initial_balance,floor\nann,1.00,\nben,12.50,-5.00\n"
+    with monkeypatch.context() as patch:
+        patch.setattr(SyncBankClient, "dry_run", lambda *_, **__: DryRunResult((), 1, 1, denied=True))
+        assert ask(IMPORT, stdin=file).exit is Exit.NOT_ALLOWED
+    server.reads = TRANSACTIONS_SINCE - 1
+    assert "PROGRAM_TOO_OLD" in ask(IMPORT, stdin=file).err
+    assert server.bank.ledger.account_count == 2
+
+
+def test_a_dry_run_says_what_the_import_then_says(ask, server, bank, monkeypatch):
+    monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 2)
+    rich = "50000000000000000.00,,,,,\n"  # @opening can pay only one of them
+    file = SHOP + f"rich,{rich}acct1,12.50,,,,,\nacct2,,JPY,,,,\nricher,{rich}".encode()
+    digest = server.bank.ledger.digest
+    dry = ask(f"{IMPORT} --dry-run -o json", stdin=file)
+    assert (dry.json["dry_run"], server.bank.ledger.digest) == (True, digest)
+    real = ask(f"{IMPORT} -o json", stdin=file)
+    assert statuses(dry)[5:] == [
+        "would be opened",
+        "exists already, and was opened in another way",
+        "exists already, with other settings",
+        "would be refused: limit exceeded",
+    ]
+    assert (dry.exit, [row.get("error") for row in dry.json["rows"]]) == (
+        real.exit,
+        [row.get("error") for row in real.json["rows"]],
+    )
+
+
+@pytest.mark.parametrize("form", ["csv", "jsonl"])
+@pytest.mark.parametrize("writer", ["account list -o {form}", "export {folder}/all.{form}"])
+def test_a_list_or_an_export_of_a_bank_opens_the_same_accounts_in_another(ask, bank, writer, form, tmp_path):
+    ask(IMPORT, stdin=SHOP)
+    bank.update_account("ann:yen", floor=0, labels={"tier": None, "note": ' =a,"b"'})
+    bank.submit([legs.open("dinar", currency="KWD", ceiling=5, exist_ok=True)])
+    assert not bank.try_submit([legs.update("plain", state="closed")]).ok
+    listed = ask(writer.format(form=form, folder=tmp_path)).out.encode()
+    file = (tmp_path / f"all.{form}").read_bytes() if "export" in writer else listed
+    with FakeServer() as other, SyncBankClient(other.address) as copy:
+        other.reads = CLUSTER_VERSION_NEWEST
+        copy.submit([legs.currency("KWD", exponent=3), legs.currency("JPY", exponent=0)])
+        ran = bankctl(
+            "account", "import", "-", "--format", form, environ={"BANKCTL_ENDPOINTS": other.address}, stdin=file
+        )
+        assert (ran.exit, accounts_of(copy)) == (Exit.OK, accounts_of(bank))
+
+
+def test_a_list_with_other_balances_than_the_opening_ones_is_not_taken_for_a_copy(ask):
+    ask("transfer acct1 acct2 1.00")
+    ran = ask(IMPORT, stdin=ask("account list -o csv").out.encode())
+    assert (ran.exit, ran.err.count("add --ignore balance")) == (Exit.USAGE, 1)
+
+
+@pytest.mark.parametrize(
+    ("cells", "sentence"),
+    [
+        ("currency\nann,XXX", "currency: the bank has no currency 'XXX' (add it: bankctl currency add XXX"),
+        ("currency,initial_balance\nann,JPY,5", "initial_balance: only the default currency has opening balances"),
+        ("currency,floor\nann,JPY,-1.50", "floor: 1.50 has digits after the point"),
+        ("currency,ceiling\nann,KWD,1.250", "ceiling: 1.250 is ambiguous"),
+        ("currency,ceiling\nann,JPY,€5", "ceiling: €5 is not in the account's currency, JPY"),
+        ("floor\nann,unlimited", "floor: 'unlimited' is not an amount: write it as 12.50 (for no floor, write none)"),
+        ("floor,ceiling\nann,5.00,4.00", "floor: is above the ceiling"),
+        ("ceiling\nann,-4.00", "floor: is above the ceiling"),
+        ("state\nann,active", "state: 'active' is not one of open, no-debits"),
+        ("initial_balance,state\nann,1.00,closed", "state: an account with an opening balance cannot be closed"),
+        ("labels\nann,gold", "labels: 'gold' is not a list of labels"),
+    ],
+)
+def test_a_setting_that_is_wrong_is_named_before_anything_is_sent(cells, sentence):
+    currencies = (DEFAULT_CURRENCY, Currency("JPY", 0), Currency("KWD", 3))
+    with pytest.raises(BatchInvalid) as caught:
+        read_accounts(f"account,{cells}\n".encode(), "csv", currencies=lambda: currencies)
+    assert [(fault.line, fault.sentence[: len(sentence)]) for fault in caught.value.faults] == [(2, sentence)]

@@ -1,9 +1,10 @@
 """`batch --dry-run`: what the batch itself then says, and nothing moves."""
 
+import attrs
 import pytest
 
-from bankd.client import SyncBankClient, TransferRequest
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.bankctl.harness import bankctl, read_modes
@@ -20,9 +21,15 @@ acct1,acct2,1.00,refused,
 """
 
 
-@pytest.fixture(autouse=True)
-def paid(server, ask):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+ONLY_NEW_NODES = pytest.mark.parametrize("paid", [CLUSTER_VERSION_NEWEST], indirect=True)
+ONLY_OLD_NODES = pytest.mark.parametrize("paid", [TRANSACTIONS_SINCE - 1], indirect=True)
+
+
+@pytest.fixture(
+    autouse=True, params=[CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE - 1], ids=["at the node", "in bankctl"]
+)
+def paid(server, ask, request):
+    server.reads = server.bank.version = request.param
     ask("transfer acct1 acct2 2.00 --tx-id old")
     ask("transfer acct1 acct2 1.00 --tx-id taken")
     ask("reverse taken --tx-id back")
@@ -90,6 +97,7 @@ def test_what_is_recorded_after_its_index_does_not_count(ask, server, monkeypatc
     assert ask("balance acct1 -o json").json["balance"] == "150"
 
 
+@ONLY_OLD_NODES
 def test_a_large_file_takes_few_questions_and_part_of_it_is_found_in_any_order(ask, server):
     """A file without ids gets its own. So if a run of it was cut short, a sample shows that."""
     for number in range(20):
@@ -108,6 +116,7 @@ def test_a_large_file_takes_few_questions_and_part_of_it_is_found_in_any_order(a
     assert [row.get("repeated") for row in rows] == [None] * 1000 + [True] * 1000
 
 
+@ONLY_OLD_NODES
 def test_balances_are_those_at_its_index_also_of_many_accounts_while_others_pay(ask, server, monkeypatch):
     """Each answer may be of another moment, so later changes are taken back."""
 
@@ -182,3 +191,36 @@ def test_only_a_dry_run_takes_its_read_mode_from_the_environment(server, flag, w
     ran = bankctl(*f"batch - --format csv {flag}".split(), environ=environ, stdin=b"from,to,amount\nacct1,acct2,1\n")
     assert (ran.exit, "BANKCTL_READ" in ran.err) == (Exit.OK, False)
     assert set(read_modes(server)) - {AtLeast(6)} == {mode}
+
+
+@ONLY_NEW_NODES
+def test_transactions_currencies_and_settings_count(ask, server):
+    with SyncBankClient(server.address) as bank:
+        yen = [legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("ann", currency="JPY", ceiling=2000)]
+        bank.submit([legs.currency("JPY", exponent=0), *yen])
+    file = b"from,to,amount,transaction\next,ann,1500,\nacct1,acct2,1.00,fx\next,ann,600,fx\next,ann,500,\n"
+    ran = ask("batch - --format csv --dry-run", stdin=file)
+    assert [line.partition("  id ")[0] for line in ran.lines[1:]] == [
+        "1  ext -> ann  1500 JPY  would be committed",
+        "2  acct1 -> acct2  1.00  would be refused with its transaction (row 3: ceiling exceeded)",
+        "3  ext -> ann  600 JPY  would be refused: ceiling exceeded (ann had room for 500 JPY below its ceiling)",
+        "4  ext -> ann  500 JPY  would be committed",
+    ]
+    assert "4 rows in 3 transactions: 2 would be committed, 1 would be refused: ceiling exceeded" in ran.err
+    dry, real = (ask(f"batch - --format csv -o json {flag}", stdin=file) for flag in ("--dry-run", ""))
+    keys = ("tx_id", "status", "error", "cause_row")
+    outcomes = [[[row.get(key) for key in keys] for row in ran.json["rows"]] for ran in (dry, real)]
+    assert (dry.exit, outcomes[0]) == (real.exit, outcomes[1])
+
+
+@ONLY_NEW_NODES
+def test_a_denial_and_a_later_index_are_warnings_that_keep_the_exit_code(ask, monkeypatch):
+    def dry_run(*arguments, **options):
+        return attrs.evolve(real(*arguments, **options), denied=True, last_index=9)
+
+    real = SyncBankClient.dry_run
+    monkeypatch.setattr(SyncBankClient, "dry_run", dry_run)
+    ran = ask("batch - --format csv --dry-run -q", stdin=b"from,to,amount\nacct1,acct2,1\n")
+    assert ran.exit is Exit.OK
+    assert "warning: PERMISSION_DENIED: this caller may not send this file" in ran.err
+    assert "some rows were decided as of index 9" in ran.err

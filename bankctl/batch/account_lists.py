@@ -1,0 +1,118 @@
+"""Find the cells of each account in a file, also if bankctl wrote the file. This module does no I/O.
+
+`bankctl account list` writes a row for each account, with the column `created_index`. `bankctl export` writes a row for
+each opening, and rows of the kinds `open` and `update` with the settings. Both give the same accounts: with their
+opening balances, and with the settings that they had when the file was written.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from typing import Final
+
+import attrs
+
+from bankctl.batch.cells import read_labels
+from bankctl.batch.csv_file import column_names, csv_records
+from bankctl.batch.json_file import json_records
+from bankctl.batch.layout import Layout
+from bankctl.batch.payment import RECORDED
+from bankctl.batch.reading import Reading
+from bankd.types import LegKind, TransferStatus
+
+SETTINGS: Final = ("floor", "ceiling", "state", "labels")
+ACCOUNTS: Final = Layout(
+    ("account", "initial_balance", "currency", *SETTINGS),
+    ("account",),
+    "initial_balance",
+    "an account",
+    "call the column with the opening balances initial_balance",
+)
+LISTED: Final = "created_index"
+LISTING: Final = attrs.evolve(
+    ACCOUNTS, columns=(*ACCOUNTS.columns, "exponent", "balance", "available", "created_at", LISTED, "updated_index")
+)
+OPENED: Final = "account opened"  # in the column `change` of an export
+OTHER_BALANCES: Final = (
+    "balance: accounts get their initial_balance, and this one has another balance now "
+    "(add --ignore balance, and then pay the export of the bank with bankctl batch)"
+)
+
+_JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
+_JSON_EXPORTED: Final = re.compile(rf'"change"\s*:\s*"{OPENED}"')
+
+Record = dict[str, object]  # the cells of a row that are not empty, by column
+Records = Iterator[tuple[int, Record | ValueError]]  # each with its line, or what is wrong with that line
+
+
+def is_written_by_bankctl(text: str, *, is_csv: bool) -> bool:
+    is_listing = LISTED in column_names(text, ACCOUNTS) if is_csv else _JSON_LISTED.search(text) is not None
+    return is_listing or _is_export(text, is_csv=is_csv)
+
+
+def account_records(text: str, reading: Reading, ignored: Collection[str]) -> Records:
+    """Yield the record of each account, with the columns of LISTING that are not ignored."""
+    if not reading.is_exact:
+        records = _records(text, ACCOUNTS, reading, ignored)
+    elif _is_export(text, is_csv=reading.is_csv):
+        records = _exported(_records(text, RECORDED, reading, ignored), reading)
+    else:
+        records = _records(text, LISTING, reading, ignored)
+    skipped = set(ignored) - {"account", "created_at"} | ({"exponent"} if "currency" in ignored else set())
+    has_told = "initial_balance" in ignored
+    for line, record in records:
+        if isinstance(record, dict):
+            for name in skipped:
+                record.pop(name, None)
+            if not has_told and "balance" in record and record["balance"] != record.get("initial_balance"):
+                has_told = True
+                yield line, ValueError(OTHER_BALANCES)
+        yield line, record
+
+
+def _is_export(text: str, *, is_csv: bool) -> bool:
+    if not is_csv:
+        return _JSON_EXPORTED.search(text) is not None
+    return OPENED in text and "change" in column_names(text, RECORDED)
+
+
+def _records(text: str, layout: Layout, reading: Reading, ignored: Collection[str]) -> Records:
+    for line, cells in (csv_records if reading.is_csv else json_records)(text, layout, ignored):
+        if isinstance(cells, ValueError):
+            yield line, cells
+        else:
+            yield line, {name: cell for name, cell in zip(layout.columns, cells, strict=True) if cell not in (None, "")}
+
+
+def _exported(changes: Records, reading: Reading) -> Records:
+    """Yield the accounts that an export opens, each with the line of its opening."""
+    accounts: dict[str, tuple[int, Record]] = {}
+    unset: dict[str, object] = {}  # the index of each opening whose leg may still follow
+    for line, change in changes:
+        if isinstance(change, ValueError):
+            yield line, change
+        elif change.get("change") == OPENED:
+            names = {"account": "to", "initial_balance": "amount", "currency": "currency", "exponent": "exponent"}
+            record = {name: change[column] for name, column in names.items() if column in change}
+            accounts[str(change.get("to"))] = line, {**record, "created_at": change.get("time")}
+            unset[str(change.get("to"))] = change.get("index")
+        elif (
+            change.get("status") == TransferStatus.COMMITTED_OK.name
+            and (name := str(change.get("account"))) in accounts
+        ):
+            # With exist_ok, a later leg of the kind `open` succeeds, too, and changes nothing.
+            has_opened = change.get("change") == LegKind.OPEN and unset.pop(name, None) == change.get("index")
+            if has_opened or change.get("change") == LegKind.UPDATE:
+                try:
+                    _apply_settings(accounts[name][1], change, reading)
+                except ValueError as error:
+                    yield line, ValueError(f"account_labels: {error}")
+    yield from accounts.values()
+
+
+def _apply_settings(account: Record, change: Record, reading: Reading) -> None:
+    """Raises ValueError: the labels of the change cannot be read."""
+    account |= {name: change[name] for name in ("floor", "ceiling", "state") if name in change}
+    if cell := change.get("account_labels"):
+        labels = read_labels(account.get("labels", {}), is_exact=True)
+        labels |= read_labels(reading.value(cell) if isinstance(cell, str) else cell, is_exact=True)
+        account["labels"] = {key: value for key, value in labels.items() if value}
