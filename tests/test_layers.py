@@ -14,7 +14,9 @@ import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 
-VALUES = frozenset({"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.versions"})
+VALUES = frozenset(
+    {"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.labels", "core.versions"}
+)
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset({"json_result"}),
@@ -25,6 +27,7 @@ MAY_IMPORT = {
     "status": frozenset({"json_result", "types"}),
     "cluster_view": VALUES,
     "core.columns": frozenset({"types"}),
+    "core.labels": frozenset({"types"}),
     "core.versions": frozenset({"core.columns"}),
     "core.ledger": VALUES,
     "core.raft": VALUES,
@@ -157,7 +160,7 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns", "driver"}
+    | {"core.columns", "core.labels", "driver"}
     | CORE
 )
 PURE_MODULES = frozenset({

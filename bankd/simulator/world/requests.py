@@ -1,28 +1,19 @@
 """Translate the calls of a plan into the requests that nodes receive."""
 
-from collections.abc import Mapping
-from typing import Any, Final, assert_never
+from typing import assert_never
 
 import attrs
 
 from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.ledger.queries import ListTransfers
 from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
-from bankd.pb import bank_pb2, entry_pb2, ledger_pb2
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit
-from bankd.types import AtLeast, LogIndex
+from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
 from bankd.wire.methods import Method
-from bankd.wire.transactions import message_fields, transactions_request
-
-QUESTIONS: Final[Mapping[str, tuple[Method, Any]]] = {
-    "transaction": (Method.GET_TRANSACTION, ledger_pb2.GetTransactionRequest),
-    "currencies": (Method.LIST_CURRENCIES, ledger_pb2.ListCurrenciesRequest),
-    "account": (Method.GET_ACCOUNT, ledger_pb2.GetAccountRequest),
-    "accounts": (Method.LIST_ACCOUNTS, ledger_pb2.ListAccountsRequest),
-    "sums": (Method.SUM_BALANCES, ledger_pb2.SumBalancesRequest),
-    "rows": (Method.LIST_TRANSFERS, ledger_pb2.ListTransfersRequest),
-}
+from bankd.wire.origins import encode_origin
+from bankd.wire.transactions import transactions_request
 
 
 def resolved(request: Request, seen_index: LogIndex) -> Request:
@@ -40,10 +31,9 @@ def version_needed(request: Request) -> int:
 
 def origin_of(request: Request) -> bytes:
     """Return what a node logs beside a call. The plan says it, because simulated nodes check no rights."""
-    if not isinstance(request, Move | Submit):
-        return b""
-    unforced = sorted(request.unforced) if isinstance(request, Submit) else ()
-    return entry_pb2.Origin(caller=request.caller, unforced=unforced).SerializeToString()
+    if isinstance(request, Submit):
+        return encode_origin(request.caller, request.unforced)
+    return encode_origin(request.caller, frozenset()) if isinstance(request, Move) else b""
 
 
 def batch_of(move: Move) -> SubmitTransfers:
@@ -70,10 +60,20 @@ def encoded(request: Request) -> tuple[Method, bytes]:
 
 
 def _encoded_question(ask: Ask) -> tuple[Method, bytes]:
-    method, message = QUESTIONS[ask.question]
-    fields = message_fields(ask.values)
-    if "account" in fields:
-        fields["account"] = bank_pb2.AccountId(id=fields["account"])
-    if "kinds" in fields:
-        fields["kinds"] = fields["kinds"].split(",")
-    return method, message(**fields, read=client_codec.encode_read_mode(ask.mode)).SerializeToString(deterministic=True)
+    values, mode = dict(ask.values), ask.mode
+    prefix, labels, system = values.get("prefix", ""), values.get("labels", ""), "system" in values
+    match ask.question:
+        case "transaction":
+            return Method.GET_TRANSACTION, client_codec.encode_get_transaction(values.get("tx_id", ""), mode)
+        case "currencies":
+            return Method.LIST_CURRENCIES, client_codec.encode_list_currencies(mode)
+        case "account":
+            return Method.GET_ACCOUNT, client_codec.encode_get_account(values.get("account", ""), mode)
+        case "accounts":
+            return Method.LIST_ACCOUNTS, client_codec.encode_list_accounts("", 0, system, mode, 0, prefix, labels)
+        case "sums":
+            return Method.SUM_BALANCES, client_codec.encode_sum_balances(prefix, labels, system, mode)
+        case _:
+            kinds = tuple(map(LegKind, values.pop("kinds").split(","))) if "kinds" in values else ()
+            query = ListTransfers(kinds=kinds, **values)
+            return Method.LIST_TRANSFERS, client_codec.encode_list_transfers(query, "", mode)

@@ -6,7 +6,6 @@ A node must refuse such a request before the log.
 import re
 import unicodedata
 from collections.abc import Iterator, Mapping
-from datetime import date
 from functools import lru_cache
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from bankd.types import BALANCE_MAX, LegKind
 
 STATES: Final = ("open", "no-debits", "no-credits", "frozen", "closed")
 CODE: Final = re.compile(r"[A-Z][A-Z0-9]{1,11}")
+DAY: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 
 def broken_rule(transaction: Transaction) -> str | None:
@@ -81,7 +81,7 @@ def _is_text(text: str, bytes_max: int) -> bool:
 
 
 def _is_day(text: str) -> bool:
-    try:
-        return date.fromisoformat(text).isoformat() == text
-    except ValueError:
-        return False
+    year, month, day = map(int, text.split("-")) if DAY.fullmatch(text) else (0, 0, 0)
+    is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
+    days = (31, 29 if is_leap else 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
+    return year >= 1 and 1 <= month <= 12 and 1 <= day <= days[month - 1]
