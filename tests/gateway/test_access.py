@@ -9,6 +9,7 @@ import pytest
 from bankd.auth.roles import ALLOWED, PERMISSION_DENIED, Role
 from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.grpc_api.rpc_handlers import SERVICES
+from bankd.pb import ledger_pb2
 from tests.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
 from tests.processes.harness.waiting import wait_until
@@ -26,7 +27,22 @@ CALLS = {
     "ListAccounts": lambda bank, name: bank.accounts(),
     "ListTransfers": lambda bank, name: bank.transfers("mine"),
     "ListChanges": lambda bank, name: bank.changes(account="mine"),
+    "SubmitTransactions": lambda bank, name: ask(bank, "SubmitTransactions", **check(name)),
+    "GetTransaction": lambda bank, name: ask(bank, "GetTransaction", tx_id="t1"),
+    "ListCurrencies": lambda bank, name: ask(bank, "ListCurrencies"),
+    "SumBalances": lambda bank, name: ask(bank, "SumBalances"),
+    "DryRun": lambda bank, name: ask(bank, "DryRun", calls=[{"submit_transactions": check(name)}]),
 }
+
+
+def ask(bank, method, **fields):
+    return getattr(bank.ledger, method)(getattr(ledger_pb2, f"{method}Request")(**fields), timeout=DEADLINE_S)
+
+
+def check(name):
+    return {"transactions": [{"tx_id": f"{name}-check", "legs": [{"check": {"account": "mine", "balance_min": 0}}]}]}
+
+
 METHODS = {name: method for methods in SERVICES.values() for name, method in methods.items()}
 
 

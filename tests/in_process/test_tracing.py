@@ -13,6 +13,7 @@ from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.client import open_two
 from tests.in_process.harness.world import address_of
+from tests.node.scenarios import in_world
 from tests.tracing.recorded import CLIENT, INTERNAL, SERVER
 from tests.tracing.recorded import spans as spans
 
@@ -38,12 +39,16 @@ async def test_trace_of_a_transfer_leads_to_the_disk_of_every_node(spans, cluste
         assert served.start_time <= store.start_time <= store.end_time
 
 
-async def test_trace_of_a_transaction_has_its_log_entry(spans, cluster, client):
-    with spans.tracer.start_as_current_span("yen"):
-        await client.bank.add_currency("JPY", exponent=0)
+@in_world()
+async def test_trace_of_a_transaction_has_its_log_entry(world, spans):
+    await world.start()
+    await trio.sleep(3)
+    async with world.client(await world.wait_leader()) as client:
+        with spans.tracer.start_as_current_span("yen"):
+            await client.bank.add_currency("JPY", exponent=0)
     await trio.sleep(0.5)
     served = spans.below(spans.below(spans.named("yen"))[0])[-1]
-    assert (served.name, len(spans.below(served))) == ("SubmitTransactions", len(cluster.node_ids))
+    assert (served.name, len(spans.below(served))) == ("SubmitTransactions", len(world.node_ids))
 
 
 async def test_call_that_a_follower_forwards_has_a_span_on_both_nodes(spans, cluster, client):

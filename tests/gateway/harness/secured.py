@@ -1,5 +1,6 @@
 """A real node that requires TLS and tokens, and a gateway before it: what callers with and without rights see."""
 
+import re
 import ssl
 from contextlib import contextmanager
 
@@ -56,10 +57,10 @@ class Secured:
 
 @contextmanager
 def run_secured(folder):
-    """The teller may pay from the account `mine`, and open accounts."""
+    """The teller and the manager may pay from the account `mine`, and open accounts."""
     certificates = Certificates(folder)
     tokens = folder / "tokens.toml"
-    tokens.write_text(CALLERS.replace('"teller"\n', '"teller"\naccounts = ["mine", "@opening"]\n'))
+    tokens.write_text(re.sub(r'"(teller|manager)"\n', r'\g<0>accounts = ["mine", "@opening"]\n', CALLERS))
     node_tls_address = free_address().replace("127.0.0.1", "localhost")
     settings = {
         "tls": tls_section(certificates.issue(node("n1"), hosts=HOSTS)),
