@@ -7,6 +7,7 @@ import csv
 import json
 import re
 from datetime import date
+from functools import lru_cache
 from typing import Final
 
 from bankctl.batch.layout import tidy
@@ -29,9 +30,14 @@ def read_date(cell: object) -> str:
     """Return a day as 2026-11-30, or "" for an empty cell. A day that could also be another one is refused."""
     if not isinstance(cell, str):
         raise ValueError(f'must be text, as in "2026-11-30", not {json.dumps(cell)[:DATE_CHARS_MAX]}')
-    shown = tidy(cell).removeprefix("'")[:DATE_CHARS_MAX]
-    if not shown:
-        return ""
+    shown = tidy(cell).removeprefix("'")
+    if len(shown) > DATE_CHARS_MAX:
+        raise ValueError(f"has more than {DATE_CHARS_MAX} characters ({AS_ISO})")
+    return day_of(shown) if shown else ""
+
+
+@lru_cache(maxsize=1024)  # a large file has few different days
+def day_of(shown: str) -> str:
     text = _WEEKDAY.sub("", _MIDNIGHT.sub("", shown).lower())
     match = _PARTS.fullmatch(re.sub(r"(?<=[0-9])(?:st|nd|rd|th)\b", "", text)) or _COMPACT.fullmatch(text)
     if match is None:

@@ -10,8 +10,6 @@ account that is opened in the meantime cannot get an amount with the wrong decim
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
-import attrs
-
 from bankctl.batch.amounts import Written, name_of
 from bankctl.batch.layout import words
 from bankctl.batch.payment import BatchInvalid, Fault, Payment
@@ -30,10 +28,8 @@ class Currencies(Protocol):
         """That of each account that exists."""
 
 
-def in_currencies(
-    payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, is_csv: bool
-) -> list[Payment]:
-    """Return the payments in their currencies.
+def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, is_csv: bool) -> None:
+    """Set the currency and the amount of each payment. Copies would double the memory that a large file takes.
 
     Raises:
       BatchInvalid: a row has no single currency, or an amount does not fit it.
@@ -42,17 +38,15 @@ def in_currencies(
     currencies = ledger.currencies() if payments else ()
     known = ledger.currencies_of({name for row in payments for name in accounts(row)}) if len(currencies) > 1 else {}
     by_code = {currency.code: currency for currency in currencies}
-    result: list[Payment] = []
     faults: list[Fault] = []
     for row in payments:
         try:
             currency = currency_of(row, accounts(row), known, by_code) if len(currencies) > 1 else currencies[0]
-            result.append(in_currency(row, currency, is_csv=is_csv))
+            row.amount, row.currency = amount_in(row, currency, is_csv=is_csv), currency
         except ValueError as error:
             faults.append(Fault(row.line, str(error)))
     if faults:
         raise BatchInvalid(faults)
-    return result
 
 
 def currency_of(
@@ -71,7 +65,7 @@ def currency_of(
     return currency
 
 
-def in_currency(row: Payment, currency: Currency, *, is_csv: bool) -> Payment:
+def amount_in(row: Payment, currency: Currency, *, is_csv: bool) -> int:
     """Raises ValueError: the row names another currency, or its amount does not fit this one."""
     if row.named_currency not in ("", currency.code):
         advice = (
@@ -86,10 +80,9 @@ def in_currency(row: Payment, currency: Currency, *, is_csv: bool) -> Payment:
     has_usual_decimals = currency.exponent == DEFAULT_CURRENCY.exponent
     if row.doubt and not has_usual_decimals:
         raise ValueError(row.doubt)
-    amount = row.amount
-    if row.written or (is_csv and not has_usual_decimals):
-        try:
-            amount = (row.written or Written.of_default(row.amount)).minor_units(currency)
-        except ValueError as error:
-            raise ValueError(f"amount: {error}") from None
-    return attrs.evolve(row, amount=amount, currency=currency) if currency.code or amount != row.amount else row
+    if not row.written and (has_usual_decimals or not is_csv):
+        return row.amount
+    try:
+        return (row.written or Written.of_default(row.amount)).minor_units(currency)
+    except ValueError as error:
+        raise ValueError(f"amount: {error}") from None

@@ -15,7 +15,7 @@ from bankctl.batch.layout import Layout
 from bankd.core.columns import BY_NAME, NO_VALUES, OF_LEGS, OPTIONAL, STORED, Kind, Values
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
-from bankd.types import DEFAULT_CURRENCY, Currency, frozen
+from bankd.types import DEFAULT_CURRENCY, Currency
 
 REQUIRED: Final = ("from", "to", "amount")
 AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Kind.CODE)  # sent as the file has them
@@ -57,11 +57,12 @@ class Typed:
     tx_id: str
 
 
-@frozen
+@attrs.define
 class Payment:
     """A row that can be sent. `typed` and `former` are set where they differ from the values here.
 
-    Until `currencies` has asked the ledger, a decimal amount is taken to be in the default currency.
+    A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
+    Nothing else changes a payment.
     """
 
     number: int  # the first payment is 1

@@ -12,7 +12,7 @@ import attrs
 
 from bankctl.batch import tally
 from bankctl.batch.computed_ids import Ids, first_without_id, former_payments
-from bankctl.batch.currencies import Currencies, in_currencies
+from bankctl.batch.currencies import Currencies, set_currencies
 from bankctl.batch.ids import Ledger, find_accounts, request_of, requests_for, written_values
 from bankctl.batch.payment import BatchInvalid, Payment
 from bankctl.batch.transactions import groups_of
@@ -136,7 +136,7 @@ def make_plan(payments: Sequence[Payment], content: bytes, run: str | None, bank
     """
     accounts = find_accounts(payments, bank)
     try:
-        payments = in_currencies(payments, accounts, bank, is_csv=is_csv)
+        set_currencies(payments, accounts, bank, is_csv=is_csv)
     except BatchInvalid as error:
         # An older bankctl knows no currencies, and has paid the other rows of such a file.
         with suppress(BankError):

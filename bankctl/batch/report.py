@@ -12,7 +12,7 @@ import attrs
 from bankctl.batch.plan import Step
 from bankctl.batch.tally import error_words
 from bankctl.outcomes import STATUS, WORDS, cause, optional_columns, refused_words, row_of
-from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, money_in
+from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, currency_values, money_in
 from bankctl.rows import leg_columns
 from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
@@ -64,14 +64,13 @@ def unanswered(step: Step, error: BankError) -> Result:
 
 
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
-    """Return the result of each payment of a step, in that payment's currency."""
+    """Return the result of each payment of a step. A refused one has its payment's currency, to word the cause with."""
     rows = [result] if isinstance(result, Transfer) else [result.legs[(one.leg or 1) - 1] for one in step.payments]
-    # An answer has no currency if the request named none, or if it failed.
-    return [
-        row
-        if row.currency == own.code and row.exponent == own.exponent
-        else attrs.evolve(row, currency=own.code, exponent=own.exponent)
-        for row, own in zip(rows, [payment.currency for payment in step.payments], strict=True)
+    if result.ok:
+        return rows
+    return [  # an answer has no currency if the request named none
+        attrs.evolve(row, currency=one.currency.code, exponent=one.currency.exponent) if one.currency.code else row
+        for row, one in zip(rows, step.payments, strict=True)
     ]
 
 
@@ -86,6 +85,7 @@ def rows_of(step: Step, result: Result, missing: Mapping[str, Sequence[str]], *,
         absent = tuple(missing.get(transfer.tx_id, transfer.missing))
         yield {
             **row_of(transfer),
+            **currency_values(payment.currency.code, payment.currency.exponent),
             "row": payment.number,
             "error": transfer.error.reason if transfer.error else None,
             "repeated": is_repeated or None,
