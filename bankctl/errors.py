@@ -81,6 +81,7 @@ EXITS: Final[tuple[tuple[type[BankError], Exit], ...]] = (
     (errors.TransferRefused, Exit.REFUSED),
     (errors.AccountExists, Exit.REFUSED),
     (errors.InvalidArgument, Exit.USAGE),
+    (errors.NotATransfer, Exit.USAGE),
     (errors.AccountNotFound, Exit.NOT_FOUND),
     (errors.SnapshotNotFound, Exit.NOT_FOUND),
     (errors.NotAllowed, Exit.NOT_ALLOWED),
