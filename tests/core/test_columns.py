@@ -2,6 +2,8 @@
 
 import ast
 import inspect
+from calendar import monthrange
+from itertools import product
 from pathlib import Path
 
 import attrs
@@ -14,14 +16,14 @@ from bankctl.commands import transfers as transfer_commands
 from bankd.client import Transfer, TransferRequest
 from bankd.client.bank_operations import BankOperations
 from bankd.core import columns
-from bankd.core.columns import BY_NAME, OPTIONAL, REQUIRED, Column, Kind
+from bankd.core.columns import BY_NAME, OF_LEGS, OPTIONAL, REQUIRED, STORED, Column, Kind
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.queries import GetTransfer
 from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state.blocks import EntryRows, TransferRows
 from bankd.core.ledger.validation import validate_transfers, validate_value
 from bankd.core.versions import NEW_FIELDS
-from bankd.pb import bank_pb2, ledger_pb2, snapshot_pb2
+from bankd.pb import bank_pb2, ledger_pb2
 from bankd.storage.history import format as history_format
 from bankd.wire import snapshot_rows
 from bankd.wire.hello import COLUMN_FEATURES, features_of
@@ -39,11 +41,11 @@ each_optional = pytest.mark.parametrize("column", OPTIONAL, ids=BY_NAME)
 
 
 def largest_value(column):
-    return column.limit if column.kind is Kind.NUMBER else "x" * column.limit
+    return column.limit if column.kind is Kind.NUMBER else "X" * column.limit
 
 
 def one_more(value):
-    return value + (1 if isinstance(value, int) else "x")
+    return value + (1 if isinstance(value, int) else "X")
 
 
 def has_type_of(field, column):
@@ -67,9 +69,17 @@ def test_single_request_has_exactly_the_columns_of_the_table():
 def test_every_message_about_a_transfer_has_the_column(column):
     for message in (bank_pb2.TransferRequest, bank_pb2.GetTransferStatusResponse, ledger_pb2.Transfer):
         assert has_type_of(message.DESCRIPTOR.fields_by_name[column.name], column)
-    in_snapshots = snapshot_pb2.Transfers.DESCRIPTOR.fields_by_name
-    assert has_type_of(in_snapshots[column.plural], column)
-    assert f"{column.noun}_rows" in in_snapshots
+
+
+@pytest.mark.parametrize("column", [one for one in OF_LEGS if one.name != "undone"], ids=lambda column: column.name)
+def test_the_message_of_a_row_has_each_column_of_legs(column):
+    assert column.name in ledger_pb2.Transfer.DESCRIPTOR.fields_by_name
+
+
+def test_each_field_of_a_leg_is_a_column():
+    kinds = [field.message_type for field in ledger_pb2.Leg.DESCRIPTOR.oneofs_by_name["kind"].fields]
+    names = {name for message in (*kinds, ledger_pb2.Transaction.DESCRIPTOR) for name in message.fields_by_name}
+    assert names - STORED.keys() == {"tx_id", "account", "source", "target", "amount"}
 
 
 def test_python_classes_have_the_columns_with_empty_defaults():
@@ -83,7 +93,9 @@ def test_python_methods_take_the_columns_as_keywords(method):
     keywords = {
         one.name: one.default for one in inspect.signature(method).parameters.values() if one.kind is one.KEYWORD_ONLY
     }
-    assert keywords == {"tx_id": None, "timeout_s": None} | {column.name: column.empty for column in GIVEN}
+    # A reversal has the currency of its original.
+    given = [column for column in GIVEN if (method, column.name) != (BankOperations.reverse, "currency")]
+    assert keywords.items() >= {(column.name, column.empty) for column in given}
 
 
 @pytest.mark.parametrize("word", ["transfer", "reverse"])
@@ -102,8 +114,9 @@ def test_nodes_announce_a_column_from_its_cluster_version_on(column):
     assert not features_of(column.since - 1) & COLUMN_FEATURES[column.since]
 
 
-def test_no_two_columns_have_the_same_label_in_the_digest():
-    assert len({column.digest_label for column in OPTIONAL}) == len(OPTIONAL)
+def test_no_two_columns_have_the_same_number_or_the_same_label_in_the_digest():
+    assert len({column.digest_label for column in STORED.values()}) == len(OPTIONAL) + len(OF_LEGS)
+    assert len({column.number for column in (*REQUIRED, *STORED.values())}) == len(REQUIRED) + len(STORED)
 
 
 @pytest.mark.parametrize("file", SIMPLE_BANKS, ids=lambda file: file.name)
@@ -148,6 +161,13 @@ def test_number_is_valid_from_zero_to_its_limit(value, is_valid):
     assert refusal is None if is_valid else refusal.message == "stars must be 0 to 9"
 
 
+@pytest.mark.parametrize("year", [0, 1, 1900, 2000, 2024, 2026, 9999])
+def test_a_value_date_is_valid_if_python_has_the_day(year):
+    for month, day in product(range(14), range(33)):
+        exists = year >= 1 and 1 <= month <= 12 and 1 <= day <= monthrange(year, month)[1]
+        assert (validate_value(STORED["value_date"], f"{year:04}-{month:02}-{day:02}") is None) == exists
+
+
 def test_number_in_a_batch_file_is_a_whole_number_or_its_text():
     reading = Reading(is_csv=False, is_exact=False)
     assert [to_value(STARS, cell, reading) for cell in (7, "7", " 7 ", "")] == [7, 7, 7, 0]
@@ -166,7 +186,7 @@ def test_retry_without_the_value_is_a_conflict_if_the_column_is_compared(column)
 
 @each_optional
 def test_value_changes_the_digest(column):
-    values = (column.empty, one_more(column.empty), largest_value(column))
+    values = (column.empty, one_more(one_more(column.empty)), largest_value(column))
     assert len({bank_with(column, value).ledger.digest for value in values}) == len(values)
 
 

@@ -18,7 +18,6 @@ K19: an optional text follows the same rules, with the limit of its column. An e
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from datetime import date
 from operator import eq, lt
 from typing import Any, Final
 
@@ -61,6 +60,7 @@ _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
 _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
 _DATE: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
+_MONTH_DAYS: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
 _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
 _LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
 _LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
@@ -192,11 +192,14 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
 
 
 def _is_date(text: str) -> bool:
-    found = _DATE.fullmatch(text)
-    try:
-        return found is not None and bool(date(*map(int, found.groups())))
-    except ValueError:
+    """Whether this is a day of the Gregorian calendar. The ledger may not import `datetime`, which has a clock."""
+    if (found := _DATE.fullmatch(text)) is None:
         return False
+    year, month, day = map(int, found.groups())
+    is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
+    return (
+        year >= 1 and 1 <= month <= len(_MONTH_DAYS) and 1 <= day <= _MONTH_DAYS[month - 1] + (is_leap and month == 2)
+    )
 
 
 def _are_labels(packed: str) -> bool:
