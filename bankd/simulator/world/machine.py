@@ -46,7 +46,7 @@ SUPERVISOR_NS: Final = 1_000_000_000  # A process that ended by itself starts ag
 HELD_MAX: Final = 1_000  # At most this many events wait for a suspended process. Further ones are lost.
 
 NOT_LISTENING: Final = Refusal(Code.UNAVAILABLE, "NOT_LISTENING", "no process listens there", retryable=True)
-TOO_OLD: Final = Refusal(Code.UNIMPLEMENTED, "TOO_OLD", "the client does not send this call there", retryable=True)
+TOO_OLD: Final = Refusal(Code.UNIMPLEMENTED, "NOT_SENT", "the client does not send this call there", retryable=True)
 
 Action = Callable[..., None]
 
