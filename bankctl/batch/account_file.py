@@ -28,7 +28,7 @@ from bankctl.batch.layout import tidy, words
 from bankctl.batch.payment import BatchInvalid, Fault
 from bankctl.batch.reader import read_content, to_labels, to_text
 from bankctl.batch.reading import Reading
-from bankd.client import Account
+from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
 from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, AccountState, Currency, frozen
@@ -70,6 +70,11 @@ class Settings:
         """The settings that are not the defaults, as the arguments of a leg."""
         own = {name: getattr(self, name) for name in SETTINGS if getattr(self, name) != getattr(DEFAULTS, name)}
         return own | {"labels": unpack_labels(self.labels)} if self.labels else own
+
+    @cached_property
+    def opening(self) -> Leg:
+        """A leg that opens an account with these settings. Many rows share it, so its account is empty."""
+        return legs.open("", currency=self.code, **self.changes)
 
     def differences(self, account: Account, columns: Collection[str]) -> tuple[str, ...]:
         """Return those of the columns in which an account has other values."""

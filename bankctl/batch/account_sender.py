@@ -23,9 +23,9 @@ from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.errors import OutOfTime, exit_code
 from bankctl.load_generator import for_each, run_tasks
 from bankctl.lookups import Lookups
-from bankd.client import Account, AccountRequest, BankClient, DryRunResult, Transaction, TransactionRequest, legs
+from bankd.client import Account, AccountRequest, BankClient, DryRunResult, Leg, Transaction, TransactionRequest, legs
 from bankd.errors import AccountExists, AccountNotFound, BankError, OutcomeUnknown, Unavailable
-from bankd.types import BALANCE_MAX, AtLeast, LogIndex
+from bankd.types import BALANCE_MAX, AccountId, AtLeast, LogIndex
 
 Outcome = Account | Transaction | BankError
 
@@ -51,9 +51,8 @@ def transaction_of(row: NewAccount) -> TransactionRequest:
     """Return the transaction that opens the account of a row that is not plain, or that gives it its settings."""
     if row.has_two_writes:
         return TransactionRequest([legs.update(row.account, **row.settings.changes)], row.request_id)
-    return TransactionRequest(
-        [legs.open(row.account, currency=row.settings.code, **row.settings.changes)], row.request_id
-    )
+    opening = row.settings.opening
+    return TransactionRequest([Leg(opening.kind, AccountId(row.account), values=opening.values)], row.request_id)
 
 
 def send(context: CommandContext, openings: Sequence[Opening]) -> None:

@@ -198,7 +198,7 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     optional = {
         column.name: value
         for column, cell in zip(AS_WRITTEN, cells[4:_FIRST_DETAIL], strict=True)
-        if cell is not None and (value := to_value(column, cell, reading))
+        if cell not in (None, "") and (value := to_value(column, cell, reading))
     } or NO_VALUES
     amount, written = csv_amount(cells[2], amounts) if reading.is_csv else (json_amount(cells[2]), None)
     id_amount = hundredths(written.units, written.decimals) if written else amount

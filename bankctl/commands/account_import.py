@@ -151,8 +151,8 @@ class Import:
         if isinstance(outcome, BankError):
             if outcome.reason != EXISTS:
                 return {"account": name, "status": self._refused(outcome)}, outcome
-            how = "with other settings" if differs else "and was opened in another way"
-            return {"account": name, "status": f"exists already, {how}", "differs": differs}, outcome
+            how = " with other settings" if differs else ", and was opened in another way"
+            return {"account": name, "status": f"exists already{how}", "differs": differs}, outcome
         is_repeated = self._is_repeated(outcome)
         row: Row = {
             "account": outcome.account if isinstance(outcome, Account) else name,
@@ -163,9 +163,9 @@ class Import:
         if not is_repeated:
             return {**row, "status": self._would("opened")}, None
         if update is not None and not self._is_repeated(update):
-            return {**row, "status": f"already opened, {self._would('given its settings')}"}, None
+            return {**row, "status": self._would("given its settings")}, None
         if differs:
-            status = "already opened, and has other settings now"
+            status = "already opened but changed since"
             return {**row, "status": status, "repeated": True, "differs": differs}, AccountExists(OTHER_SETTINGS)
         return {**row, "status": "already opened", "repeated": True}, None
 

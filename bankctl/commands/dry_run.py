@@ -64,6 +64,9 @@ def dry_run(context: CommandContext, plan: Plan, as_of: AsOf, *, names_ids: bool
                 sums.add(step, kind)
             new = {} if result.repeated else {"index": None, "time": None}
             shown = rows_of(step, result, {}, is_repeated=result.repeated)
+            if result.ok and not result.repeated:  # most rows, and they have no cause to name
+                yield from [{**row, **new, "words": kind} for row in shown]
+                continue
             for row, transfer in zip(shown, transfers_of(step, result), strict=True):
                 yield {**row, **new, "words": words_of(result, transfer, row)}
 

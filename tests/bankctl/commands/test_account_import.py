@@ -206,17 +206,17 @@ def test_an_account_with_other_settings_is_reported_and_not_changed(ask, bank, f
     ran = ask(f"{IMPORT} {flag}", stdin=edited)
     assert [line.split("  ")[3] for line in ran.lines[-5:]] == [
         "already opened",
-        "exists already, with other settings (floor, ceiling)",
+        "exists already with other settings (floor, ceiling)",
         "already opened",
-        "already opened, and has other settings now (state)",
-        "exists already, with other settings (floor)",
+        "already opened but changed since (state)",
+        "exists already with other settings (floor)",
     ]
     assert (ran.exit, accounts_of(bank)) == (Exit.REFUSED, before)
 
 
 @pytest.mark.parametrize(
     ("by_hand", "status", "floor"),
-    [(None, "already opened, given its settings", -500), (-7, "already opened, and has other settings now", -7)],
+    [(None, "given its settings", -500), (-7, "already opened but changed since", -7)],
 )
 def test_a_run_that_ends_between_balance_and_settings_is_completed_unless_the_account_was_updated(
     ask, server, bank, by_hand, status, floor
@@ -252,7 +252,7 @@ def test_a_dry_run_says_what_the_import_then_says(ask, server, bank, monkeypatch
     assert statuses(dry)[5:] == [
         "would be opened",
         "exists already, and was opened in another way",
-        "exists already, with other settings",
+        "exists already with other settings",
         "would be refused: limit exceeded",
     ]
     assert (dry.exit, [row.get("error") for row in dry.json["rows"]]) == (
