@@ -25,6 +25,8 @@ from bankd.types import TransferStatus
 
 CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say: some failovers long
 
+TOO_OLD: Final = ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
+
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 
 
@@ -47,6 +49,7 @@ class Sending:
         self.refused = 0  # now or before
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the first of them was made
+        self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self._context = context
         self._prepared = prepared
@@ -58,6 +61,7 @@ class Sending:
             done = self._send(chunk)
             words = [word_of(one, is_repeated=self._is_repeated(one)) for one in done]
             self._tally.add([(word, one.error) for word, one in zip(words, done, strict=True)])
+            self.needs_upgrade |= plan.needs_transactions and bool(done[0].error and done[0].error.reason in TOO_OLD)
             missing = self._find_missing(done)
             for step, result, word in zip(chunk, done, words, strict=True):
                 is_repeated = self._is_repeated(result)

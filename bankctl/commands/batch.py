@@ -176,7 +176,9 @@ def advices(sending: Sending, *, names_ids: bool, names_no_ids: bool) -> Iterato
     """
     new_run = "name a new run with --run NAME" if names_no_ids else ""
     all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
-    if sending.repeated == sending.steps > 0:
+    if sending.needs_upgrade:
+        yield "note: transactions, value dates and labels need cluster version 7 (see bankctl cluster upgrade --help)"
+    elif sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
         yield f"warning: nothing was paid now: these payments were made on {day} (to pay them again, {all_again})"
     elif sending.refused == sending.steps > 0:

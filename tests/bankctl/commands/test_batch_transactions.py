@@ -197,8 +197,9 @@ def test_no_transaction_is_cut_between_two_requests(send, bank):
 
 def test_a_cluster_that_is_too_old_pays_no_row(send, server):
     rows = "acct1,acct2,0.01,\n" * 1000 + "acct1,acct2,0.01,2026-11-30\n"
-    assert send(f"from,to,amount,value_date\n{rows}").exit is not Exit.OK
-    assert server.batch_rows == []
+    ran = send(f"from,to,amount,value_date\n{rows}")
+    assert (ran.exit, server.batch_rows) == (Exit.UNAVAILABLE, [])
+    assert "value dates and labels need cluster version 7" in ran.err
 
 
 DETAILED = """\
