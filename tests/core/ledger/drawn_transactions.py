@@ -107,6 +107,10 @@ class Draw:
         if kind < 0.3 or self.plain >= 0:
             return Transfers([self.row() for _ in range(self.random.randint(1, 5))], caller)
         transactions = [self.transaction() for _ in range(self.random.choice([1, 1, 2, 3]))]
+        if self.chance(0.25):  # the same legs are first undone, which must leave no trace
+            tx_id, legs, shared = transactions[-1]
+            self.sent.append((f"undone {tx_id}", [*legs, {"kind": "check", "source": "z", "balance_min": 0}], shared))
+            transactions.insert(-1, self.sent[-1])
         if self.chance(0.08):
             transactions.insert(self.random.randrange(2), self.malformed())
         return Transactions(transactions, caller, frozenset(self.random.sample(NAMES, self.random.choice([0, 0, 5]))))

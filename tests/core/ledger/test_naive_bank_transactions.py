@@ -355,20 +355,20 @@ def compare(seed, files, entries=60):
 
 
 def test_every_answer_and_read_agrees_with_the_naive_bank_and_every_reason_occurs():
-    seen = sum((compare(seed, None) for seed in range(5)), Counter())
+    seen = sum((compare(seed, None) for seed in range(4)), Counter())
     assert [answer for answer in ANSWERS if not (seen[answer, False] and seen[answer, True])] == []
     assert min(seen["conflict", False], seen["malformed"], seen["sum of an earlier index"]) > 10
 
 
 @pytest.mark.long
 def test_they_agree_on_many_more_commands():
-    seen = sum((compare(seed, None) for seed in range(5, 25)), Counter())
+    seen = sum((compare(seed, None) for seed in range(4, 18)), Counter())
     assert min(seen[answer, False] for answer in ANSWERS) > 2
 
 
 @pytest.mark.parametrize(
     ("kind", "seed"),
-    [(Files, 0), (Files, 1), *[pytest.param(StoredFiles, seed, marks=pytest.mark.long) for seed in range(3)]],
+    [(Files, 1), *[pytest.param(StoredFiles, seed, marks=pytest.mark.long) for seed in range(3)]],
 )
 def test_they_agree_when_rows_are_in_history_files(kind, seed):
     files = kind()

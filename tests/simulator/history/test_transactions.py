@@ -168,6 +168,15 @@ def test_a_read_without_an_index_may_come_before_the_refusal_whose_id_it_does_no
     assert_right(shop.outcome("t1", None, None, times=(28, 50)).records)
 
 
+def test_a_forced_debit_may_pass_the_floor_after_another_debit_of_the_same_entry():
+    assert_right(Shop().transact("t1", [*CHECKOUT, pay("buyer", "fees", 50, force=True)], 4).records)
+
+
+def test_opening_an_account_again_changes_no_setting():
+    shop = Shop().transact("t1", [leg("open", "buyer", exist_ok=True, state="frozen")], 4)
+    assert_right(shop.transact("t2", CHECKOUT, 5).records)
+
+
 def test_real_time_connects_plain_parts_with_the_others():
     table = usual().add(Transact("x", (leg("open", "other"),)), Transacted(Reason.OK, 12), None, None)
     assert_right(table.records)
