@@ -9,7 +9,7 @@ checked later, in `currencies`.
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
 payments, or a fault. A value that has two possible meanings is a fault.
 
-Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes about 600 bytes for each row.
+Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes about 800 bytes for each row.
 """
 
 import json
@@ -232,6 +232,8 @@ def to_details(cells: Cells, reading: Reading) -> tuple[str, str, str, str]:
 
 
 def to_labels(cell: object, reading: Reading) -> str:
+    if cell == "":
+        return ""
     try:
         labels = read_labels(reading.value(cell) if isinstance(cell, str) else cell, is_exact=reading.is_exact)
     except ValueError as error:
