@@ -435,5 +435,5 @@ RESTART_CASES = {
 ELSEWHERE = {
     "K14": "tests/core/ledger and tests/storage",
     "K18": "the messages in this table may change",
-    **{f"K{number}": "tests/core/ledger" for number in (23, *range(25, 34), 35, 36)},
+    **{f"K{number}": "tests/core/ledger" for number in (23, *range(25, 34), 35, 36, 37)},
 }
