@@ -47,7 +47,7 @@ LEGS_MAX: Final = 1000  # K23: of one transaction
 BATCH_LEGS_MAX: Final = (
     1024  # K16: of all transactions of one call, so that it holds a node up no longer than one of them
 )
-DRY_RUNS_MAX: Final = 8  # K37: that one node works on; each may take 30 MB
+DRY_RUNS_MAX: Final = 8  # K37: that one node works on; the largest take over 10 MB each
 DRY_RUN_CALLS_MAX: Final = 500  # K37: of one request
 DRY_RUN_KEYS_MAX: Final = 5000  # K37: that one request carries or keeps; LEGS_MAX legs name fewer
 LABELS_MAX: Final = 16  # K32: pairs, of an account or a transaction
