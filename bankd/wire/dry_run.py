@@ -53,6 +53,7 @@ from bankd.types import (
     TimeNs,
     TxId,
 )
+from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import known, parse, to_value
 from bankd.wire.transactions import currency_message
@@ -74,6 +75,12 @@ _TOO_LARGE: Final = Refusal(
     f"one request for a dry run has at most {DRY_RUN_CALLS_MAX} calls, with {BATCH_TRANSFERS_MAX} transfers or "
     f"{BATCH_TRANSFERS_MAX // LEG_WEIGHT} legs in all, and keeps and carries {DRY_RUN_KEYS_MAX} keys (send several)",
 )
+_ANSWER_BYTES_MAX: Final = FRAME_BYTES_MAX - HEADER_BYTES
+_ANSWER_TOO_LARGE: Final = Refusal(
+    Code.INVALID_ARGUMENT,
+    "REQUEST_TOO_LARGE",
+    f"the answer to this dry run would have more than {_ANSWER_BYTES_MAX} bytes (keep fewer keys in one request)",
+)
 
 
 def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Write | Refusal]) -> DryRun | Refusal:
@@ -93,14 +100,16 @@ def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Wri
     return DryRun(commands, LogIndex(request.at_index), _decode_carried(request.carried), Names.of_keys(request.keep))
 
 
-def encode_dry_run(query: DryRun, done: DryRunDone, write_answer: Callable[[Outcome], bytes]) -> bytes:
+def encode_dry_run(query: DryRun, done: DryRunDone, write_answer: Callable[[Outcome], bytes]) -> bytes | Refusal:
+    """Return the answer, or a refusal if it would not fit into a frame: a short key may keep a long value."""
     response = pb.Response(index=done.index, denied=query.is_denied, carried=dict(_carried_values(done.kept)))
     for command, outcome in zip(query.commands, done.outcomes, strict=True):
         if isinstance(outcome, RequestConflict):
             response.answers.add(differs=outcome.differs)
         else:
             setattr(response.answers.add(), METHODS[type(command)].name.lower(), write_answer(outcome))
-    return response.SerializeToString()
+    body = response.SerializeToString()
+    return body if len(body) <= _ANSWER_BYTES_MAX else _ANSWER_TOO_LARGE
 
 
 def encode_dry_request(

@@ -190,7 +190,7 @@ def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
     return response.SerializeToString()
 
 
-def _dry_run(request: Request, done: DryRunDone) -> bytes:
+def _dry_run(request: Request, done: DryRunDone) -> bytes | Refusal:
     def write_answer(outcome: Outcome) -> bytes:
         answer = encode_response(Method.DRY_RUN, request, outcome)
         assert isinstance(answer, bytes), f"a valid command was answered with {answer}"

@@ -1,5 +1,6 @@
 """A dry run at a node: every role may make one, and learns what its rights would change (K37)."""
 
+import pytest
 import trio
 
 from bankd.auth.roles import Role
@@ -10,6 +11,8 @@ from bankd.wire import client_codec as codec
 from bankd.wire.dry_run import encode_dry_request
 from bankd.wire.frames import REQUEST, encode_frame
 from bankd.wire.methods import Method
+from bankd.wire.transactions import transactions_request
+from tests.core.ledger.legs import pay, transaction
 from tests.in_process.harness.world import NODES
 from tests.node.admission.test_access import TOKENS, connect, protect, reason
 from tests.node.admission.test_access import certificates as certificates
@@ -56,3 +59,22 @@ async def test_a_node_takes_only_a_few_at_a_time_and_other_reads_go_on(world, ce
     assert await reason(other, Method.GET_BALANCE, codec.encode_get_balance("@opening", LINEARIZABLE)) == ""
     await trio.sleep(3)
     assert await reason(other, Method.DRY_RUN, request()) == ""
+
+
+@pytest.mark.long
+@in_world()
+async def test_one_whose_answer_fits_no_frame_is_refused_and_the_node_goes_on(world, certificates, tokens):
+    protect(world, certificates, tokens)
+    await world.start()
+    leader = await world.wait_leader()
+    admin, reader = [await connect(world, certificates, leader, TOKENS[role]) for role in (Role.ADMIN, Role.READER)]
+    legs, texts = [pay("a" * 128, "b" * 128, 1)] * 1000, {"memo": "m" * 256, "reference": "r" * 128}
+    ids = []
+    for letter in "xyz":
+        long = transaction(letter * 120, *legs, labels={"k": "v" * 500}, **texts)
+        assert await reason(admin, Method.SUBMIT_TRANSACTIONS, transactions_request([long]).SerializeToString()) == ""
+        ids += long.row_ids
+    call = Method.SUBMIT_TRANSFERS, codec.encode_submit_transfers(ids, *[[one] * len(ids) for one in ("a", "b", 1)])
+    body = encode_dry_request([call], codec.encode_read_mode(LINEARIZABLE), 0, [f"row {id_}" for id_ in ids], {})
+    assert await reason(reader, Method.DRY_RUN, body) == "REQUEST_TOO_LARGE"
+    assert await reason(reader, Method.DRY_RUN, request(call)) == ""
