@@ -1,7 +1,7 @@
 """Encode and decode the request for a dry run and its answer, for nodes and for clients (K37).
 
 The calls in it are read and answered by the code for real calls, which the callers of this module pass in. What is left
-are the values that a client carries from one request to the next. They are checked like all else that a client sends.
+are the values that a client carries from one request to the next. They are checked as far as the ledger relies on them.
 
 The fields of a `Part` have the names of the methods, in lower case.
 """
@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from typing import Any, Final, NamedTuple
 
 from bankd.core.columns import STORED
+from bankd.core.labels import PAIR_END
 from bankd.core.ledger.commands import (
     CreateAccount,
     Outcome,
@@ -35,7 +36,6 @@ from bankd.core.ledger.excerpt import (
 from bankd.core.ledger.queries import DryRun, DryRunDone
 from bankd.core.ledger.state.blocks import RequestAnswer
 from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, make_bounds
-from bankd.core.ledger.validation import validate_value
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import dry_run_pb2 as pb
 from bankd.pb.bank_pb2 import ReadOptions
@@ -44,6 +44,7 @@ from bankd.types import (
     CURRENCIES_MAX,
     DRY_RUN_CALLS_MAX,
     DRY_RUN_KEYS_MAX,
+    LABELS_MAX,
     AccountId,
     AccountState,
     Currency,
@@ -66,6 +67,8 @@ METHODS: Final[Mapping[type[Write], Method]] = {
 VALUE_BYTES_MAX: Final = 4096  # of a carried account, row or request; the longest row takes 2.5 KiB
 
 _CURRENCY_BYTES_MAX: Final = 32  # of one in a carried value
+_NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
+_TEXT_COLUMNS: Final = frozenset(STORED) - _NUMBER_COLUMNS
 _STATES: Final = {state.value: state for state in AccountState}
 _REASONS: Final = {reason.value: reason for reason in Reason}
 _ANSWERS: Final = {answer.value: answer for answer in RequestAnswer}
@@ -199,6 +202,7 @@ def _encode_account(account: AccountCopy) -> bytes:
 
 def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
     _require(message.currency in codes)
+    _require(message.labels.count(PAIR_END) < LABELS_MAX)  # each update of the account goes through all pairs
     bounds = DEFAULT_BOUNDS
     if message.state:
         bounds = make_bounds(message.floor, message.ceiling, known(_STATES, message.state, "carried state"))
@@ -224,10 +228,10 @@ def _encode_row(row: RecordedRow) -> bytes:
 
 
 def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
-    values: dict[str, Any] = {**message.texts, **message.numbers}
-    for name, value in values.items():
-        column = known(STORED, name, "carried column")
-        _require(column.kind.is_number == isinstance(value, int) and validate_value(column, value) is None)
+    """The values of a recorded row are only compared, so their types are checked, and not their limits."""
+    texts, numbers = message.texts, message.numbers
+    values: dict[str, Any] = {name: texts[name] for name in texts} | {name: numbers[name] for name in numbers}
+    _require(_TEXT_COLUMNS.issuperset(texts) and _NUMBER_COLUMNS.issuperset(numbers))
     _require(0 <= message.reversed <= message.amount)
     _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
     reason = known(_REASONS, message.reason, "carried reason")

@@ -251,6 +251,14 @@ def request_of(*commands, **fields):
     return dry_run_pb2.Request(calls=calls, **fields).SerializeToString()
 
 
+def carried_row(**fields):
+    return dry_run_pb2.Row(reason=1, **fields).SerializeToString()
+
+
+def labelled(labels):
+    return dry_run_pb2.Account(labels=labels).SerializeToString()
+
+
 @pytest.mark.parametrize(
     ("body", "reason"),
     [
@@ -260,6 +268,13 @@ def request_of(*commands, **fields):
         (lambda: request_of(batch(("t", "a", "a", 1))), "SAME_ACCOUNT"),
         (lambda: dry_run_pb2.Request(calls=[{}]).SerializeToString(), "REQUEST_MALFORMED"),
         (lambda: request_of(carried={"account a": b"\x12\x03JPY"}), "REQUEST_MALFORMED"),
+        (
+            lambda: request_of(carried={"account a": labelled(pack_labels(dict.fromkeys("ABCDEFGHIJKLMNOPQ", "v")))}),
+            "REQUEST_MALFORMED",
+        ),
+        (lambda: request_of(carried={"account a": labelled("\x1e" * 4000)}), "REQUEST_MALFORMED"),
+        (lambda: request_of(carried={"row t": carried_row(numbers={"memo": 1})}), "REQUEST_MALFORMED"),
+        (lambda: request_of(carried={"row t": carried_row(texts={"legs": "2"})}), "REQUEST_MALFORMED"),
     ],
 )
 def test_a_request_that_is_too_large_or_invalid_is_refused(body, reason):
