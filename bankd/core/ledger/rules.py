@@ -17,7 +17,7 @@ from bankd.core.labels import labels_fit, update_labels
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.state.accounts import Accounts
-from bankd.core.ledger.state.currencies import currency_of_leg
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, currency_of_leg
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, make_bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.types import (
@@ -158,16 +158,15 @@ class Rules:
 
     def _add_currency(self, values: Values) -> Reason:
         currencies = self._accounts.currencies
-        before, new = currencies.by_number, currency_of_leg(values)
+        new = currency_of_leg(values)
         if (existing := currencies.find(new.code)) is not None:
             return _OK if existing == new else Reason.CURRENCY_EXISTS
-        default, *others = before
-        if new.is_default and default.code:
+        if new.is_default and currencies.by_number[DEFAULT_NUMBER].code:
             return Reason.CURRENCY_EXISTS
-        if not new.is_default and len(before) >= CURRENCIES_MAX:
+        if not new.is_default and len(currencies.by_number) >= CURRENCIES_MAX:
             return Reason.TOO_MANY_CURRENCIES
-        currencies.replace((new, *others) if new.is_default else (*before, new))
-        self._undo.append((currencies.replace, (before,)))
+        currencies.add(new)
+        self._undo.append((currencies.undo_add, (new,)))
         return _OK
 
 

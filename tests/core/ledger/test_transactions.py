@@ -6,6 +6,7 @@ import pytest
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import Malformed, SubmitTransactions
 from bankd.core.ledger.queries import GetAccount, GetTransaction, ListAccounts, ListCurrencies, NotFound
+from bankd.core.ledger.state.currencies import Currencies
 from bankd.types import (
     BALANCE_MAX,
     CURRENCIES_MAX,
@@ -282,6 +283,16 @@ def test_a_bank_has_a_limited_number_of_currencies():
     assert submit(bank, "t", *[currency(f"C{number}", 0) for number in range(CURRENCIES_MAX - 1)]).reason is Reason.OK
     assert submit(bank, "u", currency("MORE", 0)).reason is Reason.TOO_MANY_CURRENCIES
     assert bank.ledger.read(ListCurrencies()).currencies[0] == DEFAULT_CURRENCY
+
+
+def test_adding_a_currency_and_undoing_that_do_not_index_all_currencies_again(monkeypatch):
+    """That would hold a node up for a fifth of a second, and any reader can ask for it in a dry run."""
+    bank, legs = Bank(), [currency(f"C{number}", 0) for number in range(5)]
+    monkeypatch.delattr(Currencies, "replace")
+    assert submit(bank, "t", *legs, check("ghost", balance_min=0)).leg == 6
+    assert submit(bank, "u", open_("a", currency="C4")).reason is Reason.UNKNOWN_CURRENCY
+    assert submit(bank, "v", *legs[::-1], open_("a", currency="C4")).reason is Reason.OK
+    assert bank.ledger.read(ListAccounts()).records[0].currency.code == "C4"
 
 
 def test_the_longest_id_leaves_room_for_the_most_legs():

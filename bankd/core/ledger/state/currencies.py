@@ -27,6 +27,16 @@ class Currencies:
         self.by_number = currencies
         self.numbers = {"": DEFAULT_NUMBER} | {currency.code: number for number, currency in enumerate(currencies)}
 
+    def add(self, currency: Currency) -> None:
+        """Add a currency with a new code, or give the default one its code."""
+        self.numbers[currency.code] = DEFAULT_NUMBER if currency.is_default else len(self.by_number)
+        self.by_number = (currency, *self.by_number[1:]) if currency.is_default else (*self.by_number, currency)
+
+    def undo_add(self, currency: Currency) -> None:
+        """Take back the last `add`. Its transaction was refused."""
+        del self.numbers[currency.code]
+        self.by_number = (DEFAULT_CURRENCY, *self.by_number[1:]) if currency.is_default else self.by_number[:-1]
+
     def find(self, code: str) -> Currency | None:
         number = self.numbers.get(code)
         return None if number is None else self.by_number[number]
