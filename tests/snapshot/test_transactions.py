@@ -140,6 +140,21 @@ def test_a_transaction_in_several_files_is_reversed_once():
     assert [row.reversed for row in bank.ledger.read(GetTransaction("long")).rows] == [0] + [1] * 19
 
 
+def test_a_transaction_is_read_without_the_rows_that_reversed_it():
+    """A thousand legs may have a hundred thousand reversals."""
+    bank = filed_shop()
+    bank.apply(submit(Transaction("t", [pay("ann", "shop", 40), pay("ann", "shop", 1)])))
+    bank.apply(
+        submit(*[Transaction(f"back-{number}", [pay("shop", "ann", 1, reverses="t#1")]) for number in range(30)])
+    )
+    bank.ledger.file()
+    for steps in (0, None):  # the rows are in memory as well, and then only in files
+        bank.ledger.forget(steps)
+        before = bank.ledger.files.rows_wanted
+        assert [row.reversed for row in bank.ledger.read(GetTransaction("t#1")).rows] == [0, 30, 0]
+        assert bank.ledger.files.rows_wanted - before <= 4
+
+
 def test_files_are_equal_whenever_a_node_writes_them_and_the_first_has_format_1():
     early, late = filed_shop().ledger.files, StoredFiles()
     late.take(shop().ledger.freeze())

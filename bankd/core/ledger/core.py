@@ -45,7 +45,16 @@ from bankd.core.ledger.commands import (
     row_ids,
 )
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
-from bankd.core.ledger.filed import BalancesWanted, Filed, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.filed import (
+    AS_FOR_ENTRY,
+    BalancesWanted,
+    Filed,
+    PageRead,
+    PageWanted,
+    RowsRead,
+    RowsWanted,
+    Wanted,
+)
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.leg_validation import transactions_well_formed
 from bankd.core.ledger.openings import Openings
@@ -224,14 +233,21 @@ class Ledger:
         self._supplied, self._transfers.read_back = None, NOTHING_READ
         return wanted
 
-    def _unread_by_read(self, ids: Sequence[TxId]) -> RowsWanted | None:
-        """Return what to ask for, or None if each of these rows is in memory, surely new, or supplied."""
+    def _unread_by_read(self, ids: Sequence[TxId], entries: range) -> RowsWanted | None:
+        """Return what to ask for, or None if nothing is needed from files, or it is supplied.
+
+        `entries` is as in `RowsWanted`. The sums of reversals count all rows in files, also those still in memory.
+        """
         filed, supplied = self.filed, self._supplied
         if filed is None:
             return None
-        in_doubt = filed.ids.in_doubt([tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None])
-        at_hand = supplied.ids if supplied is not None and supplied.filed is filed and not supplied.entries else ()
-        return None if set(at_hand).issuperset(in_doubt) else self._unread(filed, range(0), in_doubt)
+        if not entries:
+            ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
+        in_doubt = filed.ids.in_doubt(ids)
+        at_hand: Sequence[str] = ()
+        if supplied is not None and supplied.filed is filed and supplied.entries == entries:
+            at_hand = supplied.ids
+        return None if set(at_hand).issuperset(in_doubt) else self._unread(filed, entries, in_doubt)
 
     def file(self, filed: Filed) -> None:
         """The driver has written the oldest rows to history files. They leave the memory by `forget`.
@@ -325,21 +341,25 @@ class Ledger:
         return self._dry_runs.step(query, self.applied_index, self.last_time_ns, self._supplied)
 
     def _read_row(self, tx_id: TxId) -> TransferFound | NotFound | RowsWanted:
-        if (wanted := self._unread_by_read((tx_id,))) is not None:
+        if (wanted := self._unread_by_read((tx_id,), range(0))) is not None:
             return wanted
         transfer = self._transfers.find(tx_id)
         return NotFound() if transfer is None else TransferFound(transfer)
 
     def _read_transaction(self, tx_id: TxId) -> TransactionFound | NotFound | RowsWanted:
-        """Only the row with this id says which others there are, so history files may be asked twice."""
-        found = self._read_row(tx_id)
-        if not isinstance(found, TransferFound):
-            return found
-        values = found.record.optional
-        ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
-        if (wanted := self._unread_by_read(ids)) is not None:
+        """Only the row with this id says which others there are, so history files may be asked twice.
+
+        The reversals of the rows are not read, because there may be a hundred thousand. Their sums are enough.
+        """
+        if (wanted := self._unread_by_read((tx_id,), AS_FOR_ENTRY)) is not None:
             return wanted
-        rows = tuple(filter(None, map(self._transfers.find, ids)))
+        if (found := self._transfers.find_with_sum(tx_id)) is None:
+            return NotFound()
+        values = found.optional
+        ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
+        if (wanted := self._unread_by_read(ids, AS_FOR_ENTRY)) is not None:
+            return wanted
+        rows = tuple(filter(None, map(self._transfers.find_with_sum, ids)))
         assert len(rows) == len(ids), f"{len(rows)} of the {len(ids)} rows of {ids[0]} are recorded (M5)"
         return TransactionFound(rows)
 

@@ -21,7 +21,7 @@ from bankd.types import LogIndex
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
 REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
-DRY_ENTRIES: Final = range(1)  # a dry run wants rows as an entry does, and no entry has the log index 0
+AS_FOR_ENTRY: Final = range(1)  # `RowsWanted.entries` of a read that needs no rows of reversals; no entry has index 0
 
 
 class RowKind(Enum):

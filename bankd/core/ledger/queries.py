@@ -160,7 +160,7 @@ class TransferFound:
 
 @attrs.frozen
 class TransactionFound:
-    rows: tuple[TransferRecord, ...]  # the header, if there are several legs, and then each leg
+    rows: tuple[TransferRecord, ...]  # the header, if there are several legs, and then each leg; no `reversals`
 
 
 @attrs.frozen

@@ -226,9 +226,9 @@ class Pair:
         ids = [own] + [f"{own}#{leg + 1}" for leg in range(row.sent.get("legs", 0))]
         for record, id_ in zip(found.rows, ids, strict=True):
             self.check_row(record, id_)
-            returned = self.naive.reversals(id_)
-            assert (record.reversed, record.reversals) == (sum(returned.values()), tuple(returned))
-        assert self.real.status(tx_id) == found.rows[ids.index(tx_id)]
+            assert record.reversed == sum(self.naive.reversals(id_).values())
+        reversals = tuple(self.naive.reversals(tx_id))
+        assert self.real.status(tx_id) == attrs.evolve(found.rows[ids.index(tx_id)], reversals=reversals)
 
     def conditions(self):
         choice, names = self.random.choice, [name for name in self.naive.accounts if name != "@opening"]

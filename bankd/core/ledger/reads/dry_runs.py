@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 import attrs
 
 from bankd.core.ledger.excerpt import Excerpt, Names
-from bankd.core.ledger.filed import DRY_ENTRIES, Filed, RowsWanted
+from bankd.core.ledger.filed import AS_FOR_ENTRY, Filed, RowsWanted
 from bankd.core.ledger.partial_ledger import STEP_ACCOUNTS, STEP_ROWS, MakeLedger, State, cut, decide
 from bankd.core.ledger.queries import DryRun, DryRunDone
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
@@ -131,6 +131,6 @@ def _read_files(filed: Filed, names: Names) -> Work[ReadBack]:
     request_ids = filed.request_ids.in_doubt(sorted(names.requests))
     if not ids and not request_ids:
         return NOTHING_READ
-    read = yield RowsWanted(filed, DRY_ENTRIES, tuple(ids), tuple(request_ids))
+    read = yield RowsWanted(filed, AS_FOR_ENTRY, tuple(ids), tuple(request_ids))
     assert read is not None, "a dry run goes on only when it has its rows"
     return read

@@ -287,6 +287,14 @@ class Transfers:
             return record
         return attrs.evolve(record, reversed=sum(reversals.values()), reversals=tuple(reversals))
 
+    def find_with_sum(self, tx_id: TxId) -> TransferRecord | None:
+        """Like `find`, but without the ids of its reversals, whose rows need not have been read back."""
+        row = self.find_row(tx_id)
+        if row is None:
+            return None
+        record, (returned, _) = self.record_at(row), self.returned(tx_id, self.read_back, len(self))
+        return attrs.evolve(record, reversed=returned) if returned else record
+
     def original(self, row: int) -> Original | None:
         """Return what is left to reverse of the transfer in a row, or None if it cannot be reversed."""
         if row < self.first_row:

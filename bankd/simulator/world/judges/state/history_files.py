@@ -32,6 +32,7 @@ from bankd.snapshot.history_reads import read_history
 from bankd.snapshot.jobs import run_blocking
 from bankd.storage.history.format import CONTENT_ID_BYTES, file_name
 from bankd.storage.history.store import HistoryStore
+from bankd.types import Reason
 
 _DIRECTORY: Final = Path("/copies/hist")
 
@@ -84,8 +85,7 @@ class HistoryFiles:
     def read(self, ledger: Ledger, query: Query) -> Answer:
         """Answer a query as the node would. This requires `can_read`."""
         while isinstance(answer := ledger.read(query), RowsWanted):
-            listed = [item for tx_id in answer.ids for item in self._rows.get(tx_id, {}).items()]
-            ledger.supply(RowsRead(answer, {row: one for row, one in listed if row < answer.filed.rows}, {}, {}))
+            ledger.supply(self._read_rows(answer))
         if isinstance(answer, PageWanted):
             page = self._pages.get(answer)
             if page is None:  # most nodes have the same state at the end
@@ -95,6 +95,16 @@ class HistoryFiles:
             return ledger.filed_page(answer, page)
         assert not isinstance(answer, BalancesWanted), "no judge asks for past accounts"
         return answer
+
+    def _read_rows(self, wanted: RowsWanted) -> RowsRead:
+        listed = [item for tx_id in wanted.ids for item in self._rows.get(tx_id, {}).items()]
+        rows = {row: one for row, one in listed if row < wanted.filed.rows}
+        returned: dict[str, tuple[int, int]] = {}
+        for record in [one.record for one in rows.values()]:
+            if record.reverses in wanted.ids and record.reason is Reason.OK:
+                amount, count = returned.get(record.reverses, (0, 0))
+                returned[record.reverses] = amount + record.amount, count + 1
+        return RowsRead(wanted, rows, returned, {})
 
 
 def _content_id(content: bytes) -> bytes:

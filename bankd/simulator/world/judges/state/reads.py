@@ -77,7 +77,8 @@ class BankAt:
             case GetTransfer(tx_id) if self._has(tx_id):
                 return TransferFound(self._with_reversals(tx_id))
             case GetTransaction(tx_id) if self._has(tx_id):
-                return TransactionFound(tuple(map(self._with_reversals, self._bank.rows[tx_id].ids)))
+                rows = map(self._with_reversals, self._bank.rows[tx_id].ids)
+                return TransactionFound(tuple(attrs.evolve(row, reversals=()) for row in rows))
             case GetTransfer() | GetTransaction():
                 return NotFound()
             case ListCurrencies():
