@@ -19,10 +19,10 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
-# The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster),
-# of whole programs, or of gossip clusters.
-LEVELS = {"1": 1, "long": "long", "upgrade": "upgrade", "2": 2, "mesh": "mesh"}
-LEVEL_OF_FILE = {"versions": "upgrade", "whole_programs": 2, "gossip": "mesh"}
+# The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
+# "transactions": of those whose clients send transactions), of whole programs, or of gossip clusters.
+LEVELS = {"1": 1, "long": "long", "upgrade": "upgrade", "transactions": "transactions", "2": 2, "mesh": "mesh"}
+LEVEL_OF_FILE = {"versions": "upgrade", "transactions": "transactions", "whole_programs": 2, "gossip": "mesh"}
 
 
 @attrs.frozen
@@ -107,6 +107,7 @@ BUGS = {
         "disks",
         "snapshots",
         "versions",
+        "transactions",
         "whole_programs",
         "gossip",
     )

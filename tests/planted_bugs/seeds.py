@@ -8,6 +8,7 @@ from functools import partial
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed
 from bankd.simulator.world import cluster
+from bankd.simulator.world.draw import transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.gossip import cluster as gossip_cluster
 from bankd.simulator.world.gossip import draw_plan as draw_gossip_plan
@@ -35,6 +36,14 @@ def run_upgrade(seed):
     """The seeds from `FIRST_SEED` on: nodes run the new program, or upgrade to it."""
     plan = CLUSTERS.draw(Seed(FIRST_SEED + seed, seconds=SHORT_S))
     return _finding(seed, cluster.run(plan, judges=Judges(plan)).violation) if plan.is_upgraded else None
+
+
+def run_transactions(seed):
+    """The seeds from `transactions.FIRST_SEED` on whose clients send transactions."""
+    if not transactions.has_transactions(transactions.FIRST_SEED + seed):
+        return None
+    plan = CLUSTERS.draw(Seed(transactions.FIRST_SEED + seed, seconds=SHORT_S))
+    return _finding(seed, cluster.run(plan, judges=Judges(plan)).violation)
 
 
 def run_gossip(seed):
@@ -65,6 +74,7 @@ RUN = {
     1: run_replicas,
     "long": partial(run_replicas, seconds=LONG_S),
     "upgrade": run_upgrade,
+    "transactions": run_transactions,
     2: run_whole,
     "mesh": run_gossip,
 }
