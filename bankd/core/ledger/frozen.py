@@ -16,14 +16,14 @@ from bankd.core.ledger.state.transfers import Transfers
 class FrozenState:
     """The state at one log index, which stays the same while the ledger applies further entries.
 
-    Only balances and settings are copied. All other columns only grow, so they are shared, and only the rows that
-    `head` counts may be read. The cost does not depend on the number of transfers.
+    Only the balances are copied, and the settings when they change. All other columns only grow, so they are shared,
+    and only the rows that `head` counts may be read. The cost does not depend on the number of transfers.
 
     Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
     whole files. So the ledger must not forget rows meanwhile.
 
     Limits: the copy takes a few milliseconds for each 100,000 accounts. While a frozen state exists, an account takes
-    32 bytes more, and 32 more if its balance has changed since.
+    8 bytes more, and 32 more if its balance has changed since.
     """
 
     head: StateHead

@@ -3,7 +3,7 @@
 A million accounts take too long for one turn of a node. So a sum copies the columns that can change, and then goes
 through the copy in steps, between which the ledger applies further entries.
 
-Limits: for a million accounts the copy takes 8 MB, or 16 MB with labels. So only one sum is computed at a time.
+Limits: for a million accounts the copy takes 8 MB. So only one sum is computed at a time.
 """
 
 from collections import Counter
@@ -29,7 +29,7 @@ class Summation:
         self._ids, self._currency_numbers = accounts.ids, accounts.settings.currencies  # these only grow
         self._currencies = accounts.currencies.by_number
         self._balances = accounts.balances.copy()
-        self._labels = accounts.settings.labels.copy() if query.labels else []
+        self._labels = accounts.settings.copy().labels if query.labels else []
         self._next = OPENING_NUMBER if query.system else OPENING_NUMBER + 1
         self._sums = [0] * len(self._currencies)
         self._counts = Counter[int]()

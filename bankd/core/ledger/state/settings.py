@@ -57,6 +57,7 @@ class Settings:
     bounds: list[Bounds] = attrs.field(factory=lambda: [_BOUNDS_OF_OPENING])
     labels: list[str] = attrs.field(factory=lambda: [""])  # packed (`core.labels`)
     updated_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))  # 0: it had no update
+    _is_shared: bool = attrs.field(init=False, default=False)  # a copy has the same columns
 
     def append(self, currency: int, bounds: Bounds, labels: str) -> None:
         self.currencies.append(currency)
@@ -68,6 +69,9 @@ class Settings:
         del self.currencies[-1], self.bounds[-1], self.labels[-1], self.updated_indexes[-1]
 
     def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
+        if self._is_shared:
+            self.bounds, self.labels, self.updated_indexes = self.bounds[:], self.labels[:], self.updated_indexes[:]
+            self._is_shared = False
         self.bounds[number], self.labels[number], self.updated_indexes[number] = bounds, shared(labels), index
 
     def describe(self, number: int) -> bytes:
@@ -78,8 +82,9 @@ class Settings:
         )
 
     def copy(self) -> "Settings":
-        """Return the settings as they are now. An account's currency never changes, so that column is shared."""
-        return Settings(self.currencies, self.bounds.copy(), self.labels.copy(), self.updated_indexes[:])
+        """Return the settings of the present accounts as they are now. The columns are shared until the next update."""
+        self._is_shared = True
+        return Settings(self.currencies, self.bounds, self.labels, self.updated_indexes)
 
     def rows(self, numbers: slice) -> SettingsRows | None:
         """Return the settings of these accounts for a frozen state, or None if all have the defaults."""
