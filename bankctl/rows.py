@@ -26,7 +26,7 @@ from bankctl.printing.columns import (
     has_rare_values,
 )
 from bankd.client import Transfer
-from bankd.types import BALANCE_MAX, LegKind, Reason
+from bankd.types import BALANCE_MAX, LegKind
 
 LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
@@ -51,6 +51,7 @@ OTHER_KINDS: Final = (
     *SETTINGS,
 )
 
+_TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum, and a batch has many rows
 _UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "up_to", "force")
 
 
@@ -86,12 +87,12 @@ def transaction_id(row: Transfer) -> str:
 
 def leg_values(row: Transfer) -> Row:
     """Return the values for these columns. A row that is no transfer has no amount, so that no program pays it."""
-    is_transfer = row.kind is LegKind.TRANSFER
-    has_reason = row.reason is not None and row.reason > Reason.INVALID_REVERSAL
+    is_transfer, reason = row.kind is _TRANSFER, None if row.error is None else row.reason
+    has_reason = bool(reason and reason.beyond_status)
     if is_transfer and not has_reason and not any(_UNUSUAL(row)):
         return {}
     values: dict[str, Value] = {
-        "reason": row.reason.name if row.reason and has_reason else None,
+        "reason": reason.name if reason and has_reason else None,
         "transaction": transaction_id(row) if row.legs else None,
         "leg": row.leg or None,
         "legs": row.legs or None,

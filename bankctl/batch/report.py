@@ -20,6 +20,7 @@ from bankd.errors import BankError
 from bankd.types import Currency, Reason, TransferStatus
 from bankd.units import format_money
 
+_TEXTS: Final = frozenset({*BY_NAME, "value_date", "labels"})  # what a line shows after the id
 DAY_CHARS: Final = 10  # of a time in RFC 3339
 
 FIRST_COLUMNS: Final = (
@@ -66,7 +67,7 @@ def unanswered(step: Step, error: BankError) -> Result:
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
     """Return the result of each payment of a step. A refused one has its payment's currency, to word the cause with."""
     rows = [result] if isinstance(result, Transfer) else [result.legs[(one.leg or 1) - 1] for one in step.payments]
-    if result.ok:
+    if result.error is None:
         return rows
     return [  # an answer has no currency if the request named none
         attrs.evolve(row, currency=one.currency.code, exponent=one.currency.exponent) if one.currency.code else row
@@ -92,7 +93,7 @@ def rows_of(step: Step, result: Result, missing: Mapping[str, Sequence[str]], *,
             "missing": ",".join(absent) or None,
             "group": payment.transaction or None,
             "cause_row": cause_row,
-            "refusal": None if transfer.ok else refusal_of(transfer, absent, result, cause_row),
+            "refusal": None if transfer.error is None else refusal_of(transfer, absent, result, cause_row),
         }
 
 
@@ -125,6 +126,8 @@ def line_of(row: Row) -> str:
 
 
 def texts_of(row: Row) -> str:
+    if not row["group"] and _TEXTS.isdisjoint(row):
+        return ""
     texts = [f"  {name} {row[name]}" for name in BY_NAME if name != "currency" and name in row]
     texts += [f"  value date {row['value_date']}"] if row.get("value_date") else []
     texts += [f"  labels {USER_LABELS.cell(row['labels'])}"] if row.get("labels") else []

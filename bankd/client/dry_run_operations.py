@@ -9,12 +9,12 @@ import attrs
 
 from bankd.client.core import calls, transactions
 from bankd.client.core.arguments import whole
-from bankd.client.core.dry_run import DryRunRequests, Step
 from bankd.client.core.pending import Call
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.results import Account, Transfer, TransferRequest
 from bankd.client.transaction_results import Transaction, TransactionRequest
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions
+from bankd.core.ledger.excerpt import Write
 from bankd.errors import AccountExists, BankError, InvalidArgument, LimitExceeded
 from bankd.json_result import json_result
 from bankd.types import LEGS_MAX, AccountId, ReadMode, TxId
@@ -77,16 +77,17 @@ class DryRunOperations(Client, Protocol):
           BankError: the cluster version is too low for a write (reason "CLUSTER_VERSION_TOO_LOW"), or the nodes are
             too old for a dry run (reason "PROGRAM_TOO_OLD").
         """
+        from bankd.client.core.dry_run import DryRunRequests, Step  # few programs need it, and it is slow to load
+
         left_s = countdown(self, timeout_s)
-        parts = DryRunRequests(
-            list(_steps(self, requests)), mode_of(self, read, None), whole("at_index", at_index or 0)
-        )
+        steps = [Step(command, call) for command, call in _steps(self, requests)]
+        parts = DryRunRequests(steps, mode_of(self, read, None), whole("at_index", at_index or 0))
         for call in parts.calls():
             await run(self, call, None if timeout_s is None else left_s())
         return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
 
 
-def _steps(client: Client, requests: Iterable[Request]) -> Iterator[Step]:
+def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write, Call[Any]]]:
     """Yield the real calls for these writes. Raises TypeError and InvalidArgument."""
     first = 0
     for kind, group in groupby(requests, type):
@@ -94,10 +95,10 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[Step]:
         try:
             if kind is TransactionRequest:
                 for some in transactions.batches(same, LEGS_MAX, client._driver.make_id):
-                    yield Step(SubmitTransactions(some.transactions), some.call())
+                    yield SubmitTransactions(some.transactions), some.call()
             elif kind is TransferRequest:
                 for batch in calls.batches(same, LEGS_MAX, client._driver.make_ids):
-                    yield Step(batch.command, batch.call())
+                    yield batch.command, batch.call()
             elif kind is AccountRequest:
                 yield from [_opening(client, row, request) for row, request in enumerate(same)]
             else:
@@ -108,14 +109,14 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[Step]:
         first += len(same)
 
 
-def _opening(client: Client, row: int, request: AccountRequest) -> Step:
+def _opening(client: Client, row: int, request: AccountRequest) -> tuple[Write, Call[Any]]:
     request_id = id_or_new(client, request.request_id)
     try:
         call = calls.create_account(request.account, request.initial_balance, request_id)
     except InvalidArgument as error:
         raise _in_row(error, row) from None
     command = CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id))
-    return Step(command, Call(call.method, call.body, partial(_opened, call), request_id))
+    return command, Call(call.method, call.body, partial(_opened, call), request_id)
 
 
 def _opened(call: Call[Account], body: bytes) -> list[Account | BankError]:

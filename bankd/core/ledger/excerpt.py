@@ -5,18 +5,20 @@ its ids and under those of the transfers that it reverses. So an excerpt with th
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, TransferRecord
-from bankd.core.ledger.state.settings import Bounds
 from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, TxId, frozen
+
+if TYPE_CHECKING:  # every client imports this module, and must not load the state of the ledger with it
+    from bankd.core.ledger.state.settings import Bounds
 
 Write = CreateAccount | SubmitTransfers | SubmitTransactions
 # An account's balance, the code of its currency ("" for the default one), its bounds and its packed labels. Thousands
 # are copied in one step, and a tuple is the fastest to make.
-AccountCopy = tuple[int, str, Bounds, str]
+AccountCopy = tuple[int, str, "Bounds", str]
 Opening = tuple[str, int, int, int]  # the fields of a `filed.RecordedRequest`
 
 LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg takes the place of so many transfers (K16)
