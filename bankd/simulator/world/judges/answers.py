@@ -22,7 +22,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import AccountCreated, Outcome, TransactionsDone, TransfersDone
-from bankd.core.ledger.queries import SumsFound
+from bankd.core.ledger.queries import SumsFound, TransfersPage
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
@@ -155,9 +155,11 @@ class Answers:
             case Bounded(max_age_ms=max_age_ms) if result.age_ms > max_age_ms:
                 return "R1", f"answers with an age of {result.age_ms} ms, and {max_age_ms} were asked for"
             case _:
-                return self._check_age(node.name, result)
+                # A page from history files has the age that its state had when the node began to read them.
+                is_page = isinstance(result.answer, TransfersPage)
+                return self._check_age(node.name, result, waiting.arrived_ns if is_page else self._cluster.now_ns)
 
-    def _check_age(self, node: NodeId, result: ReadDone) -> Wrong:
+    def _check_age(self, node: NodeId, result: ReadDone, at_ns: int) -> Wrong:
         """Check that the state includes all entries that were committed longer ago than the age that the answer claims.
 
         It is enough to look at the first entry that the state lacks.
@@ -168,7 +170,7 @@ class Answers:
         age_ns = result.age_ms * MS
         drift_ppm = abs(self._plan.traits_of(node).drift_ppm)
         age_ns += age_ns * 2 * drift_ppm // 1_000_000  # the node measures it with its own clock
-        missed_ns = self._cluster.now_ns - seen_ns[result.index]
+        missed_ns = at_ns - seen_ns[result.index]
         if missed_ns <= age_ns:
             return None
         age = f"an age of {result.age_ms} ms as of {result.index}"

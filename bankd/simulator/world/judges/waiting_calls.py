@@ -52,6 +52,7 @@ QUEUES: Final[dict[type[Call], str]] = {
 class WaitingCall:
     call: Call
     known_index: LogIndex  # the highest index that any client knew when the call arrived
+    arrived_ns: int
     late_tick: int | None = None  # when its deadline was first seen to have passed
     index: LogIndex = LogIndex(0)  # of its entry; 0 if it is in no log yet
     term: Term = Term(0)
@@ -68,10 +69,10 @@ class ProcessCalls:
     ticks: int = 0
     checked_tick: int = 0  # when deadlines were checked last
 
-    def take(self, calls: Sequence[Call], known_index: LogIndex) -> None:
+    def take(self, calls: Sequence[Call], known_index: LogIndex, now_ns: int) -> None:
         for call in calls:
             assert call.reply_to not in self.waiting, f"{call.reply_to!r} is used twice"
-            waiting = self.waiting[call.reply_to] = WaitingCall(call, known_index)
+            waiting = self.waiting[call.reply_to] = WaitingCall(call, known_index, now_ns)
             self.counts[QUEUES[type(call)]] += 1
             if isinstance(call, WriteCall):
                 self.unlogged[call.reply_to] = waiting
@@ -110,7 +111,7 @@ class WaitingCalls:
                 calls.ticks += 1
             elif type(event) is Calls:
                 any_calls = True
-                calls.take(event.calls, known_index)
+                calls.take(event.calls, known_index, self._cluster.now_ns)
         return any_calls
 
     def refused(self, node: NodeRecord, replies: Sequence[Reply]) -> None:
