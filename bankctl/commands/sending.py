@@ -8,7 +8,7 @@ import attrs
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.printing.columns import to_the_millisecond
-from bankd.errors import BankError
+from bankd.errors import BankError, TransferRefused
 
 
 def begin(context: CommandContext, noun: str, tx_id: str | None) -> tuple[str, int]:
@@ -35,6 +35,14 @@ def before_sending(noun: str, tx_id: str | None) -> Iterator[None]:
             raise
         failure = failure_of(error)
         raise CommandFailed(attrs.evolve(failure, message=f"{noun} {tx_id} was not sent: {failure.message}")) from None
+
+
+def was_sent(error: TransferRefused) -> bool:
+    """Return whether the ledger made this refusal.
+
+    The client itself refuses a reversal of which nothing is left. A record under its id is then that of another write.
+    """
+    return "client_tx_id" in error.metadata
 
 
 def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:

@@ -8,7 +8,7 @@ import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.legs import TypedLeg, make_legs, parse_legs
-from bankctl.commands.sending import begin, refused_before
+from bankctl.commands.sending import begin, refused_before, was_sent
 from bankctl.errors import CommandFailed, failure_of, usage
 from bankctl.outcomes import (
     STATUS,
@@ -136,8 +136,8 @@ def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[
         try:
             done = send(sent_id)
         except TransferRefused as error:
-            recorded = context.bank.get_transaction(sent_id, timeout_s=context.left_s())
-            if recorded is None:  # it was not even sent
+            recorded = was_sent(error) and context.bank.get_transaction(sent_id, timeout_s=context.left_s())
+            if not recorded:
                 raise
             done = attrs.evolve(recorded, error=error)
         if done.error is not None and done.reason is None:

@@ -11,7 +11,7 @@ import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands import transactions
-from bankctl.commands.sending import before_sending, begin, refused_before
+from bankctl.commands.sending import before_sending, begin, refused_before, was_sent
 from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
 from bankctl.money import parse_amount
@@ -163,8 +163,8 @@ def reverse(
                 original, minor_units, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
             )
         except TransferRefused as error:
-            refused = bank.get_transfer_status(sent_id, timeout_s=context.left_s())
-            if refused is None:  # it was not even sent
+            refused = was_sent(error) and bank.get_transfer_status(sent_id, timeout_s=context.left_s())
+            if not refused:
                 raise
             return attrs.evolve(refused, error=error)
 

@@ -277,6 +277,16 @@ def test_a_whole_transaction_is_reversed_in_one_or_not_at_all(ask):
     assert "was reversed already" in ask("reverse order").err
 
 
+@pytest.mark.parametrize(("original", "used_id"), [("order", "other"), ("refused", "back"), ("order#1", "back")])
+def test_a_reversal_that_is_not_sent_does_not_report_what_else_has_its_id(ask, original, used_id):
+    ask(ORDER)
+    ask("transfer acct1 acct2 1 --tx-id other")
+    ask("reverse order --tx-id back")
+    ask("submit --tx-id refused --leg 'transfer acct1 acct2 99' --leg 'transfer acct1 fees 1'")
+    ran = ask(f"reverse {original} --tx-id {used_id}")
+    assert (ran.exit, ran.out, "nothing was sent" in ran.err) == (Exit.REFUSED, "", True)
+
+
 def test_a_node_of_an_older_program_gets_no_transaction(ask, server):
     server.reads = 6
     for line in (ORDER, "transfer acct1 acct2 1 --label a=b", "account create eve --floor none", "currency list"):
