@@ -35,7 +35,7 @@ from bankd.client import Account, Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import BankError, Code, Exit, NotATransfer, TransferRefused
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Reason
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -147,7 +147,7 @@ def reverse(
         if isinstance(found, Transfer):
             return Currency(found.currency, found.exponent)
         if found:
-            raise usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {original}#1")
+            raise not_one_transfer(original, found)
         if only is None:
             raise not_recorded(original, "nothing was sent")
         return only
@@ -176,6 +176,14 @@ def reverse(
     return (
         transactions.send_transaction(context, tx_id, send_all) if is_transaction else send_once(context, tx_id, send)
     )
+
+
+def not_one_transfer(original: str, found: Transaction) -> CommandFailed:
+    """Return the failure for --amount with the id of a transaction, or of a leg that is no transfer."""
+    paid = [leg.tx_id for leg in found.legs if leg.ok and leg.kind is LegKind.TRANSFER]
+    if paid and original == found.tx_id:
+        return usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {paid[0]}")
+    return usage(f"{original} moved no money, and --amount is for a transfer", f"see: bankctl status {found.tx_id}")
 
 
 def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:

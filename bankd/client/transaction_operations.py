@@ -128,7 +128,8 @@ class TransactionOperations(Client, Protocol):
         left_s, original = countdown(self, timeout_s), text("original", original)
         first = await run(self, calls.get_transaction(original, LINEARIZABLE), left_s())
         if first.tx_id != original:
-            message = f"{original} is one leg of the transaction {first.tx_id} (name that, or pass the leg to reverse)"
+            advice = f"reverse {first.tx_id} as a whole, or use reverse for a leg that moved money"
+            message = f"{original} is one leg of the transaction {first.tx_id} ({advice})"
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
         sent = None if tx_id is None else await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
         legs = _reversing_legs(first, sent)

@@ -89,7 +89,9 @@ def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_cur
         ("account create eve --currency JPY --initial 1", Exit.USAGE, "begins with the balance 0"),
         ("account update acct1", Exit.USAGE, "nothing is named"),
         ("reverse nothing --amount 1", Exit.NOT_FOUND, "transfer nothing is not recorded"),
-        ("reverse setup --amount 1", Exit.USAGE, "name a leg: setup#1"),
+        ("reverse setup --amount 1", Exit.USAGE, "setup moved no money"),
+        ("reverse setup#2 --amount 1", Exit.USAGE, "setup#2 moved no money"),
+        ("reverse setup#2", Exit.USAGE, "setup#2 is one leg of the transaction setup (reverse setup as a whole, or"),
         ("account list --label a=", Exit.USAGE, "--label needs a value"),
         ("currency add USD", Exit.USAGE, "needs --exponent"),
         ("currency add USD --default --exponent 0", Exit.USAGE, "has 2 decimals"),
@@ -285,6 +287,11 @@ def test_a_reversal_that_is_not_sent_does_not_report_what_else_has_its_id(ask, o
     ask("submit --tx-id refused --leg 'transfer acct1 acct2 99' --leg 'transfer acct1 fees 1'")
     ran = ask(f"reverse {original} --tx-id {used_id}")
     assert (ran.exit, ran.out, "nothing was sent" in ran.err) == (Exit.REFUSED, "", True)
+
+
+def test_the_advice_for_a_part_of_a_transaction_names_a_leg_that_moved_money(ask):
+    ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2'")
+    assert "(name a leg: t#2)" in ask("reverse t --amount 1").err
 
 
 def test_a_node_of_an_older_program_gets_no_transaction(ask, server):
