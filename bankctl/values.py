@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import date
-from itertools import chain
+from itertools import chain, product
 from typing import Final
 from unicodedata import normalize
 
@@ -114,9 +114,10 @@ def check_bound(text: str) -> str:
 
 
 def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
-    for exponent in range(EXPONENT_MAX + 1):
+    """Let 1,250 pass, too: it is refused later, with advice that fits its currency."""
+    for exponent, mark in product(range(EXPONENT_MAX + 1), ".,"):
         with suppress(ValueError):
-            parse(text, exponent)
+            parse(text, exponent, decimal_mark=mark)
             return text
     parse(text)  # raises the error for the default currency
     return text

@@ -8,7 +8,7 @@ import attrs
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.legs import TypedLeg, make_legs, parse_legs
-from bankctl.commands.sending import begin, refused_before, was_sent
+from bankctl.commands.sending import before_sending, begin, refused_before, was_sent
 from bankctl.errors import CommandFailed, failure_of, usage
 from bankctl.outcomes import (
     STATUS,
@@ -114,7 +114,8 @@ def close_account(context: CommandContext, *, account: str, sweep_to: str | None
 def send_legs(
     context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None, **shared: Any
 ) -> Exit:
-    made = make_legs(context, command, typed)
+    with before_sending("transaction", tx_id):
+        made = make_legs(context, command, typed)
 
     def send(sent_id: str) -> Transaction:
         done = context.bank.try_submit([leg for leg, _ in made], tx_id=sent_id, timeout_s=context.left_s(), **shared)

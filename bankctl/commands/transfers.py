@@ -100,7 +100,8 @@ def transfer(
             force=force,
         )
 
-    minor_units, found = typed_amount(context, "transfer", "AMOUNT", amount, find_currency)
+    found = find_currency()
+    minor_units = read_amount("AMOUNT", amount, parse_amount, found, command="transfer")
     return send_once(context, tx_id, send)
 
 
@@ -112,27 +113,6 @@ def is_invalid(source: str, target: str, tx_id: str | None, **texts: str) -> boo
         None if tx_id is None else validate_tx_id(tx_id),
     ]
     return source == target or any(refusals)
-
-
-def typed_amount(
-    context: CommandContext, command: str, name: str, text: str, find: Callable[[], Currency]
-) -> tuple[int, Currency]:
-    """Return an amount to move, and its currency, which `find` asks the ledger for.
-
-    If no answer comes, an amount that the default currency cannot have is the error: most banks have no other.
-    """
-    try:
-        currency = find()
-    except (BankError, CommandFailed) as error:
-        if isinstance(error, CommandFailed) and error.failure.exit in (Exit.REFUSED, Exit.NOT_FOUND, Exit.USAGE):
-            raise  # the ledger has answered
-        try:
-            read_amount(name, text, parse_amount, DEFAULT_CURRENCY, command=command)
-        except CommandFailed:
-            context.printer.note(f"the amount is read with two decimals, because its currency is not known: {error}")
-            raise
-        raise
-    return read_amount(name, text, parse_amount, currency, command=command), currency
 
 
 def reverse(
@@ -169,7 +149,7 @@ def reverse(
             return attrs.evolve(refused, error=error)
 
     if amount is not None:
-        minor_units, _ = typed_amount(context, "reverse", "--amount", amount, find_currency)
+        minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
         return send_once(context, tx_id, send)
     with before_sending("transfer", tx_id):
         is_transaction = isinstance(find(context, original, LINEARIZABLE), Transaction)

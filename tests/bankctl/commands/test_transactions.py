@@ -83,6 +83,9 @@ def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_cur
     [
         ("transfer ext:JPY ann:JPY 50.00", Exit.USAGE, "AMOUNT in JPY: 50.00 has digits after the point"),
         ("transfer acct1 acct2 1.250", Exit.USAGE, "AMOUNT: 1.250 is ambiguous"),
+        ("transfer ext:JPY ann:JPY 5,000", Exit.USAGE, "AMOUNT in JPY: 5,000 is ambiguous: write 5000 if"),
+        ("transfer ext:KWD ann:KWD 1,250", Exit.USAGE, "write 1250.000 if ',' sets thousands apart, else 1.250"),
+        ("transfer acct1 acct2 12,345", Exit.USAGE, "AMOUNT: 12,345 is ambiguous: write 12345.00 if"),
         ("transfer nobody none 1.250", Exit.REFUSED, "no such account: nobody, none (nothing was sent"),
         ("account update nobody --floor 1", Exit.REFUSED, "no such account: nobody (nothing was sent"),
         ("account create eve --currency XYZ --floor -1", Exit.REFUSED, "the bank has no currency XYZ"),
@@ -113,9 +116,10 @@ def test_what_has_no_certain_meaning_is_not_sent(ask, server, currencies, line, 
 
 
 def test_nothing_is_sent_if_the_currency_cannot_be_looked_up(ask, server, currencies):
-    server.script(DENIED, DENIED)
+    server.script(DENIED, DENIED, DENIED)
     assert ask("transfer ext:JPY ann:JPY 5").exit is Exit.NOT_ALLOWED
-    assert ask("transfer acct1 acct2 1.234").exit is Exit.USAGE
+    assert ask("transfer ext:KWD ann:KWD 1.234").exit is Exit.NOT_ALLOWED
+    assert "transaction order was not sent: " in ask(ORDER).err
     assert not server.tx_id_counts
 
 
