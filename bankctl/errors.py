@@ -167,6 +167,8 @@ def failure_of_file(error: NodeError) -> Failure:
 
 def message_of(error: BankError, exponent: int | None = None) -> str:
     metadata = error.metadata
+    if isinstance(error, errors.UnknownCurrency) and "currency" in metadata:
+        return f"the bank had no currency {metadata['currency']}"
     if exponent is None and "currency" in metadata:
         return str(error)  # which says that its amounts are minor units
     money = partial(

@@ -32,6 +32,8 @@ LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
 )
 ASKED: Final = attrs.evolve(MONEY, cell=lambda asked, row: "all" if asked == BALANCE_MAX else MONEY.cell(asked, row))
+# A refused sweep is recorded with the amount that it asked for, which is the largest number.
+AMOUNT: Final = attrs.evolve(MONEY, cell=lambda amount, row: (ASKED if row.get("sweep") else MONEY).cell(amount, row))
 # Those of the other kinds of legs, as they were sent.
 SETTINGS: Final = (
     Column("floor", BOUND, aside=True, rare=True),

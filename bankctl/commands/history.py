@@ -10,7 +10,7 @@ from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.periods import period
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
 from bankctl.printing.output import Listing
-from bankctl.rows import OTHER_KINDS, leg_columns, needs_wide
+from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import TransfersPage
 from bankd.client.history_operations import Conditions
 from bankd.errors import Exit
@@ -21,7 +21,7 @@ HISTORY: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
-    Column("amount", MONEY),
+    Column("amount", AMOUNT),
     Column("status", STATUS),
     Column("balance", MONEY),  # of the account, after the transfer
     *optional_columns(EXACT_TEXT, aside=True),

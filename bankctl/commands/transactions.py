@@ -35,7 +35,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import OTHER_KINDS, leg_columns
+from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
 from bankd.client import Transaction, Transfer
 from bankd.errors import Exit, TransferRefused
 from bankd.types import LegKind, Reason
@@ -63,7 +63,7 @@ LEGS: Final = (
     Column("status", STATUS),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
-    Column("amount", MONEY),
+    Column("amount", AMOUNT),
     Column("index", INT, aside=True),
     Column("time", TIME, aside=True),
     Column("available", MONEY, aside=True),

@@ -30,7 +30,7 @@ from bankctl.outcomes import (
 )
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankctl.rows import leg_columns
+from bankctl.rows import AMOUNT, leg_columns
 from bankd.client import Account, Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
@@ -42,7 +42,7 @@ COLUMNS: Final = (
     Column("status", STATUS),
     Column("from", TEXT),
     Column("to", TEXT),
-    Column("amount", MONEY),
+    Column("amount", AMOUNT),
     Column("index", INT),
     Column("time", TIME),
     Column("available", MONEY),

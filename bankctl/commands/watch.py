@@ -21,7 +21,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing
-from bankctl.rows import OTHER_KINDS, leg_columns, needs_wide
+from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
@@ -33,7 +33,7 @@ CHANGES: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
-    Column("amount", MONEY),
+    Column("amount", AMOUNT),
     Column("status", STATUS),
     Column("balance", MONEY),  # of the account, after the change
     *optional_columns(EXACT_TEXT),

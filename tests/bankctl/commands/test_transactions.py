@@ -159,6 +159,20 @@ def test_an_account_is_closed_only_when_it_is_empty(ask):
     ]
 
 
+def test_a_refused_sweep_shows_no_invented_amount(ask):
+    ask("account close acct1 --sweep-to nobody --tx-id t")
+    for line in ("history", "status t -o table", "watch --after 3 --limit 1 -o table"):
+        shown = ask(line).out
+        assert ("all" in shown.split(), "92233720368547758" in shown) == (True, False), line
+
+
+def test_an_account_in_an_unknown_currency_gets_one_piece_of_advice(ask):
+    error = (
+        "error: UNKNOWN_CURRENCY: the bank had no currency USD (see bankctl currency list, and bankctl currency add)"
+    )
+    assert ask("account create eve --currency USD").err == f"{error}\n"
+
+
 @pytest.mark.parametrize(
     ("setting", "transfer", "error"),
     [
