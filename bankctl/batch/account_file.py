@@ -213,8 +213,7 @@ class _RowReader:
         exponent = str(record.get("exponent", ""))
         if currency is None:
             raise ValueError(
-                f"currency: the bank has no currency {code!r} (add it: bankctl currency add {code} --exponent "
-                f"{exponent or 'DECIMALS'}; to give this code to the default currency, add --default)"
+                f"currency: the bank has no currency {code!r} ({_how_to_add(code, exponent, currencies[0])})"
             )
         if exponent not in ("", str(currency.exponent)):
             raise ValueError(f"exponent: is {exponent}, but here {name_of(currency)} has {currency.exponent}")
@@ -238,6 +237,14 @@ class _RowReader:
     def _csv_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
         written = self._amounts.read(str(cell).removeprefix("'") if is_signed else str(cell), signed=is_signed)
         return written.minor_units(self._currencies()[0] if written.signs and currency.is_default else currency)
+
+
+def _how_to_add(code: str, exponent: str, default: Currency) -> str:
+    """The default currency comes first, because a code that was added as another one can never become its code."""
+    add = f"add it: bankctl currency add {code} --exponent {exponent or 'DECIMALS'}"
+    if default.code or exponent not in ("", str(default.exponent)):
+        return add
+    return f"if it is the default currency, name it: bankctl currency add {code} --default; otherwise {add}"
 
 
 def _json_amount(cell: object, is_signed: bool) -> int:

@@ -279,6 +279,26 @@ def test_a_list_or_an_export_of_a_bank_opens_the_same_accounts_in_another(ask, b
         assert (ran.exit, accounts_of(copy)) == (Exit.OK, accounts_of(bank))
 
 
+@pytest.mark.parametrize(
+    ("default", "cells", "advice"),
+    [
+        ("", "JPY,0", "add it: bankctl currency add JPY --exponent 0"),
+        ("CHF", "EUR,2", "add it: bankctl currency add EUR --exponent 2"),
+        (
+            "",
+            "EUR,2",
+            "if it is the default currency, name it: bankctl currency add EUR --default; "
+            "otherwise add it: bankctl currency add EUR --exponent 2",
+        ),
+    ],
+)
+def test_the_advice_for_a_missing_currency_begins_with_the_default_one_if_it_can_be_that(default, cells, advice):
+    content = f"account,created_index,currency,exponent\nann,1,{cells}\n".encode()
+    with pytest.raises(BatchInvalid) as caught:
+        read_accounts(content, "csv", currencies=lambda: (Currency(default, 2, is_default=True),))
+    assert caught.value.faults[0].sentence.endswith(f" ({advice})")
+
+
 def test_a_list_with_other_balances_than_the_opening_ones_is_not_taken_for_a_copy(ask):
     ask("transfer acct1 acct2 1.00")
     ran = ask(IMPORT, stdin=ask("account list -o csv").out.encode())
@@ -288,7 +308,7 @@ def test_a_list_with_other_balances_than_the_opening_ones_is_not_taken_for_a_cop
 @pytest.mark.parametrize(
     ("cells", "sentence"),
     [
-        ("currency\nann,XXX", "currency: the bank has no currency 'XXX' (add it: bankctl currency add XXX"),
+        ("currency\nann,XXX", "currency: the bank has no currency 'XXX' (if it is the default currency, name it"),
         ("currency,initial_balance\nann,JPY,5", "initial_balance: only the default currency has opening balances"),
         ("currency,floor\nann,JPY,-1.50", "floor: 1.50 has digits after the point"),
         ("currency,ceiling\nann,KWD,1.250", "ceiling: 1.250 is ambiguous"),
