@@ -143,6 +143,10 @@ def prepare(
         if any(row.names_other_currency for row in payments):
             context.reached = Reached("nothing was sent", how_to_go_on(run))
             raise
+        if not any(row.currency.code for row in payments):
+            context.printer.warn(
+                "the ledger could not be asked, so amounts are listed as if their currency had two decimals"
+            )
         return Prepared(
             unchecked_plan(payments, run), 0, error if isinstance(error, BankError) else Unavailable(NOT_SENT)
         )

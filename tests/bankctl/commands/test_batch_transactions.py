@@ -13,11 +13,11 @@ from bankctl.batch.computed_ids import Ids
 from bankctl.batch.reader import read_batch
 from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.errors import Exit
+from bankd.errors import Code, Exit, Refusal
 from bankd.types import LEGS_MAX
 from bankd.wire.methods import Method
 from tests.bankctl.harness import ask as ask_at
-from tests.client.fake_server import FakeServer
+from tests.client.fake_server import FakeServer, Refuse
 
 
 def open_bank(server):
@@ -57,6 +57,12 @@ HEAD = "from,to,amount\n"
 MIXED = f"{HEAD}eur,ann:eur,12.50\nyen,ann:yen,1630\n"
 MIXED_JSON = '[{"from":"eur","to":"ann:eur","amount":1250},{"from":"yen","to":"ann:yen","amount":1630}]'
 MIXED_PAID = {"ann:eur": 1250, "ann:yen": 1630}
+
+
+def test_rows_that_are_listed_without_their_currency_come_with_a_warning(send, bank, server):
+    server.script(Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed")))
+    ran = send(f"{HEAD}yen,ann:yen,500\n")
+    assert (ran.exit, "as if their currency had two decimals" in ran.err) == (Exit.NOT_ALLOWED, True)
 
 
 def test_each_amount_has_the_decimals_of_its_accounts_and_each_currency_its_sum(send, bank):
