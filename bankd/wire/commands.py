@@ -50,7 +50,8 @@ def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransf
         request.sources[:],  # type: ignore[arg-type]
         request.targets[:],  # type: ignore[arg-type]
         request.amounts[:],
-        {column.name: values[:] for column in OPTIONAL if any(values := getattr(request, column.plural, ()))},
+        # `any` alone would do, but it takes several times as long to find that a column is empty.
+        {one.name: values[:] for one in OPTIONAL if (values := getattr(request, one.plural, ())) and any(values)},
     )
 
 

@@ -247,7 +247,7 @@ def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
     raw = wrap_command(Method.SUBMIT_TRANSFERS, body)
     request = parse_wrapped(raw, versions.now).submit_transfers
     # Nothing looks at each element before their number is known: a few kilobytes, compressed, can hold millions.
-    if (refusal := validate_row_count(commands.count_rows(request))) is not None:
+    if len(body) > BATCH_TRANSFERS_MAX and (refusal := validate_row_count(commands.count_rows(request))):
         return refusal
     command = commands.submit_transfers(request)
     if len(body) > UNKNOWN_BYTES_MAX:

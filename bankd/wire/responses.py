@@ -256,13 +256,13 @@ def _message(reason: Reason) -> str:
 
 
 def _batch(done: TransfersDone) -> bytes:
-    return ledger_pb2.SubmitTransfersResponse(
-        index=done.index,
-        time_ns=done.time_ns,
-        outcomes=done.outcomes,
-        details=[_detail(row, detail) for row, detail in sorted(done.details.items())] if done.details else (),
-        currencies=map(currency_message, done.currencies) if done.currencies else None,
-    ).SerializeToString()
+    response = ledger_pb2.SubmitTransfersResponse()  # with keywords it takes twice as long
+    response.index, response.time_ns, response.outcomes = done.index, done.time_ns, done.outcomes
+    if done.details:
+        response.details.extend([_detail(row, detail) for row, detail in sorted(done.details.items())])
+    if done.currencies:
+        response.currencies.extend(map(currency_message, done.currencies))
+    return response.SerializeToString()
 
 
 def _detail(row: int, detail: RowDetail) -> ledger_pb2.TransferDetail:

@@ -299,6 +299,8 @@ class Ledger:
 
         Return whether nothing is left of it. So a caller can do other things in between.
         """
+        if isinstance(query, GetBalance):  # the most frequent query
+            return True
         if isinstance(query, (ListTransfers, ListChanges)):
             return self._history.prepare(query)
         if isinstance(query, ListAccounts):

@@ -10,7 +10,7 @@ Limits: one entry, one page and one digest report are never split. The largest e
 
 from typing import Final
 
-from bankd.core.ledger.queries import AccountsPage, ChangesPage, DryRunDone, SumsFound, TransactionFound, TransfersPage
+from bankd.core.ledger.queries import AccountsPage, BalanceFound, ChangesPage, DryRunDone, SumsFound, TransactionFound, TransfersPage
 from bankd.core.ledger.state.sorted_ids import RUN_IDS_MAX
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.status import DigestReport
@@ -44,6 +44,8 @@ def answering_ns(result: Result, account_count: int) -> int:
     if not isinstance(result, ReadDone):
         return READ_NS + (DIGEST_ACCOUNT_NS * account_count if isinstance(result, DigestReport) else 0)
     page = result.answer
+    if isinstance(page, BalanceFound):  # the most frequent answer
+        return READ_NS
     if isinstance(page, AccountsPage):
         runs = account_count // RUN_IDS_MAX + 1
         return READ_NS + PAGE_RUN_NS * runs + PAGE_ACCOUNT_NS * len(page.records)
