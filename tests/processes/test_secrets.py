@@ -25,6 +25,11 @@ context list
 account create a --initial 9.00
 account create b
 account import - --format csv
+account update b --label tier=gold
+account close gone
+currency add JPY --exponent 0
+currency list
+submit --leg "check a --balance-min 0"
 account show a
 account list
 balance a
