@@ -82,10 +82,12 @@ def beyond_status(error: BankError | None) -> str | None:
     return None if error is None or is_told else error.reason
 
 
+_REASONS: Final = {status: Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
+
+
 def reason_of(status: TransferStatus, error: BankError | None) -> Reason | None:
-    if status is TransferStatus.UNKNOWN:
-        return None
-    return Reason(status) if error is None else Reason.__members__.get(error.reason) or Reason(status)
+    of_status = _REASONS.get(status)
+    return of_status if error is None or of_status is None else Reason.__members__.get(error.reason, of_status)
 
 
 def fast_maker(cls: type[T]) -> Callable[..., T]:

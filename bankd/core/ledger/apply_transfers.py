@@ -97,7 +97,9 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
     targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
     answers = Answers(bytearray([_OK]) * len(sources), {})
     plain = (
-        _plain_sources(recorder, rows, sources, targets) if optional or len(accounts.currencies.by_number) > 1 else sources
+        _plain_sources(recorder, rows, sources, targets)
+        if optional or len(accounts.currencies.by_number) > 1
+        else sources
     )
     rules = None
     for row in move(accounts.balances, accounts.settings.bounds, plain, targets, rows.amounts):

@@ -10,7 +10,15 @@ Limits: one entry, one page and one digest report are never split. The largest e
 
 from typing import Final
 
-from bankd.core.ledger.queries import AccountsPage, BalanceFound, ChangesPage, DryRunDone, SumsFound, TransactionFound, TransfersPage
+from bankd.core.ledger.queries import (
+    AccountsPage,
+    BalanceFound,
+    ChangesPage,
+    DryRunDone,
+    SumsFound,
+    TransactionFound,
+    TransfersPage,
+)
 from bankd.core.ledger.state.sorted_ids import RUN_IDS_MAX
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.status import DigestReport
