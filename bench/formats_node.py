@@ -31,7 +31,7 @@ from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.methods import Method
-from bankd.wire.raft_codec import decode_message, encode_message
+from bankd.wire.peers.raft_codec import decode_message, encode_message
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
 from bench.bare_node import FILE_BYTES, HOST, RECEIVE_BYTES, Connection

@@ -32,7 +32,7 @@ from bankd.simulator.world.gossip.network import GossipNetwork
 from bankd.simulator.world.gossip.plan import Odds
 from bankd.types import NodeId
 from bankd.wire.frames import HEADER_BYTES
-from bankd.wire.gossip_codec import encode_gossip_message
+from bankd.wire.peers.gossip_codec import encode_gossip_message
 
 S: Final = 1_000_000_000
 MS: Final = 1_000_000

@@ -82,7 +82,9 @@ def beyond_status(error: BankError | None) -> str | None:
     return None if error is None or is_told else error.reason
 
 
-_REASONS: Final = {status: Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
+_REASONS: Final[Mapping[TransferStatus, Reason]] = {
+    status: Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN
+}
 
 
 def reason_of(status: TransferStatus, error: BankError | None) -> Reason | None:

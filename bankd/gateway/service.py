@@ -46,7 +46,8 @@ from bankd.wire.client_codec import without_repeated_opening, without_repeated_t
 from bankd.wire.hello import NO_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix
-from bankd.wire.requests import Read, Write, decode_request
+from bankd.wire.reads import Read
+from bankd.wire.requests import Write, decode_request
 
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 

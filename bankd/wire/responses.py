@@ -77,7 +77,8 @@ from bankd.types import (
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
-from bankd.wire.requests import Read, Request, Write
+from bankd.wire.reads import Read
+from bankd.wire.requests import Request, Write
 from bankd.wire.snapshot_codec import encode_snapshot_part, encode_snapshot_taken
 from bankd.wire.status_codec import (
     encode_cluster_version,

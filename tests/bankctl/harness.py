@@ -9,7 +9,8 @@ from bankctl.cli import run
 from bankctl.printing.output import Host
 from bankd.errors import Exit
 from bankd.wire.methods import Method
-from bankd.wire.requests import Read, decode_request
+from bankd.wire.reads import Read
+from bankd.wire.requests import decode_request
 
 
 class Terminal(StringIO):

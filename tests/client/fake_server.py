@@ -50,13 +50,13 @@ from bankd.wire.hello import (
     features_of,
 )
 from bankd.wire.methods import Method
+from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import (
     ChangeMembers,
     GetDigest,
     GetMembers,
     GetNodeStatus,
-    Read,
     ReadSnapshot,
     TransferLeadership,
     TriggerSnapshot,

@@ -13,9 +13,9 @@ from bankd.simulator.history.records import Opened
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, NodeId, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
-from bankd.wire.gossip_codec import encode_gossip_message
 from bankd.wire.hello import Endpoint, Hello, PeerRole
 from bankd.wire.methods import Method
+from bankd.wire.peers.gossip_codec import encode_gossip_message
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.client import CLUSTER
 from tests.in_process.harness.world import ELECTION_TIMEOUT_S

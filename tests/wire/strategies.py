@@ -50,7 +50,7 @@ from bankd.types import (
 )
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.hello import Endpoint, Hello, PeerRole
-from bankd.wire.raft_codec import CONTENT_ID_BYTES_MAX, COUNTER_MAX
+from bankd.wire.peers.raft_codec import CONTENT_ID_BYTES_MAX, COUNTER_MAX
 
 SENDER, TO = "n1", "n2"
 

@@ -37,7 +37,7 @@ from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, Fr
 from bankd.wire.hello import Endpoint, Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_token
-from bankd.wire.raft_codec import decode_message, encode_message
+from bankd.wire.peers.raft_codec import decode_message, encode_message
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.snapshot_codec import encode_snapshot_part, encode_snapshot_taken

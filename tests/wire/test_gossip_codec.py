@@ -16,8 +16,8 @@ from bankd.core.gossip.messages import (
 )
 from bankd.errors import ProtocolError
 from bankd.pb import gossip_pb2 as pb
-from bankd.wire.gossip_codec import decode_gossip_message, encode_claim, encode_gossip_message
-from bankd.wire.raft_codec import COUNTER_MAX
+from bankd.wire.peers.gossip_codec import decode_gossip_message, encode_claim, encode_gossip_message
+from bankd.wire.peers.raft_codec import COUNTER_MAX
 from tests.wire.strategies import claims, gossip_messages
 
 

@@ -8,7 +8,7 @@ from bankd.core.raft.messages import AppendRequest, Entry, EntryType
 from bankd.core.replica.comparison import DigestNotice
 from bankd.errors import ProtocolError
 from bankd.pb import raft_pb2 as pb
-from bankd.wire.raft_codec import COUNTER_MAX, decode_message, encode_message
+from bankd.wire.peers.raft_codec import COUNTER_MAX, decode_message, encode_message
 from tests.wire.strategies import SENDER, TO, append_requests, messages
 
 

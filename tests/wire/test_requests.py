@@ -16,10 +16,10 @@ from bankd.wire.entries import decode_batch, encode_batch_head, wrap_command
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES, REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import varint
+from bankd.wire.reads import Read
 from bankd.wire.requests import (
     GetDigest,
     GetNodeStatus,
-    Read,
     ReadSnapshot,
     TransferLeadership,
     TriggerSnapshot,

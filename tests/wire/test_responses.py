@@ -31,7 +31,8 @@ from bankd.status import SnapshotPart, SnapshotTaken
 from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, ROW_MALFORMED, TransferStatus
 from bankd.wire import client_codec
 from bankd.wire.methods import Method
-from bankd.wire.requests import GetDigest, GetNodeStatus, Read, ReadSnapshot, TransferLeadership, TriggerSnapshot, Write
+from bankd.wire.reads import Read
+from bankd.wire.requests import GetDigest, GetNodeStatus, ReadSnapshot, TransferLeadership, TriggerSnapshot, Write
 from bankd.wire.responses import encode_response
 from bankd.wire.snapshot_codec import PART_BYTES_MAX
 from tests.wire.strategies import (

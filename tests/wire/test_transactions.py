@@ -13,7 +13,8 @@ from bankd.types import BATCH_LEGS_MAX, LINEARIZABLE, NO_FLOOR, Currency, LegKin
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.methods import Method
-from bankd.wire.requests import Read, decode_request
+from bankd.wire.reads import Read
+from bankd.wire.requests import decode_request
 from bankd.wire.responses import encode_response
 from bankd.wire.transactions import decode_transactions_done, encode_transactions_done, transactions_request
 from tests.core.ledger.bank import Bank

@@ -1,6 +1,6 @@
 """The messages of the mesh as frozen values, and the rule that merges two claims about one member.
 
-`wire/gossip_codec.py` turns messages into bytes and back. `proto/gossip.proto` is their published schema.
+`wire/peers/gossip_codec.py` turns messages into bytes and back. `proto/gossip.proto` is their published schema.
 
 **Which claim wins** (`merge_claims`). A claim has two parts. The first says who has the name: its directory,
 incarnation and state. The second has the member's own data: address, role, applied index and so on, which the member

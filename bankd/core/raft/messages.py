@@ -1,6 +1,6 @@
 """The messages between Raft nodes, and the entries of the log, as immutable values.
 
-Each message names its sender, its receiver and the sender's term. `wire/raft_codec.py` encodes them, and
+Each message names its sender, its receiver and the sender's term. `wire/peers/raft_codec.py` encodes them, and
 `proto/raft.proto` documents the format.
 
 Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), figure 2;

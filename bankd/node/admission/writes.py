@@ -14,7 +14,8 @@ from bankd.errors import Refusal
 from bankd.wire.dry_run import METHODS
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.origins import encode_origin, origin_of
-from bankd.wire.requests import Read, Request, Write, decode_request, too_large
+from bankd.wire.reads import Read
+from bankd.wire.requests import Request, Write, decode_request, too_large
 
 
 def authorize_write(

@@ -24,7 +24,8 @@ from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import Note
 from bankd.node.io.replies import Replies
 from bankd.types import frozen
-from bankd.wire.requests import Read, ReadSnapshot, Request, Write
+from bankd.wire.reads import Read
+from bankd.wire.requests import ReadSnapshot, Request, Write
 from bankd.wire.snapshot_codec import PART_BYTES_MAX
 
 log = logging.getLogger("bankd.node.calls")

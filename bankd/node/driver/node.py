@@ -69,7 +69,8 @@ from bankd.tracing.setup import is_on
 from bankd.types import DRY_RUNS_MAX, NodeId, Report
 from bankd.wire.hello import Feature, Hello, PeerRole, features_of
 from bankd.wire.methods import DRY_RUN, WRITES
-from bankd.wire.requests import Read, ReadSnapshot
+from bankd.wire.reads import Read
+from bankd.wire.requests import ReadSnapshot
 
 if TYPE_CHECKING:
     from bankd.tracing.node import NodeSpans  # OpenTelemetry is loaded only while tracing is on

@@ -12,9 +12,9 @@ from bankd.node.io.receiver import Reader, Receiver
 from bankd.node.io.sender import FrameSender
 from bankd.types import NodeId
 from bankd.wire.frames import Frame, FrameDecoder, FrameKind, encode_frame
-from bankd.wire.gossip_codec import decode_gossip_message
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
+from bankd.wire.peers.gossip_codec import decode_gossip_message
 
 
 class GossipReceiver:

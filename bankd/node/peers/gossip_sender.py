@@ -27,9 +27,9 @@ from bankd.node.io.sender import FrameSender
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
-from bankd.wire.gossip_codec import encode_gossip_message
 from bankd.wire.hello import Hello, check_hello
 from bankd.wire.methods import Method
+from bankd.wire.peers.gossip_codec import encode_gossip_message
 
 log = logging.getLogger("bankd.node.gossip_sender")
 

@@ -42,7 +42,7 @@ from bankd.types import DirectoryId, NodeId
 from bankd.wire.frames import ITEM, encode_frame
 from bankd.wire.hello import Endpoint, Feature, Hello
 from bankd.wire.methods import RAFT
-from bankd.wire.raft_codec import encode_message
+from bankd.wire.peers.raft_codec import encode_message
 from bankd.wire.requests import ChangeMembers
 
 VERSIONS_MAX: Final = 1_000  # the number of nodes whose versions are remembered

@@ -37,7 +37,7 @@ from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import RAFT, Method
 from bankd.wire.origins import split_checked
-from bankd.wire.raft_codec import decode_message
+from bankd.wire.peers.raft_codec import decode_message
 
 TURN_REQUESTS_MAX: Final = 64  # after so many, other callers have their turn; most calls take some 20 microseconds
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait for their turn

@@ -31,12 +31,12 @@ from bankd.types import NodeId, frozen
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
 from bankd.wire.methods import DRY_RUN, WRITES
 from bankd.wire.origins import join_checked
+from bankd.wire.reads import Read
 from bankd.wire.requests import (
     ChangeMembers,
     GetDigest,
     GetMembers,
     GetNodeStatus,
-    Read,
     ReadSnapshot,
     Request,
     TransferLeadership,

@@ -33,7 +33,7 @@ from bankd.simulator.world.random import Stream
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Hello
 from bankd.wire.methods import Method
-from bankd.wire.raft_codec import decode_message, encode_message
+from bankd.wire.peers.raft_codec import decode_message, encode_message
 
 IN_TRANSIT_MAX: Final = 1_000
 

@@ -52,7 +52,8 @@ from bankd.status import Newcomer
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.types import LogIndex, NodeId
-from bankd.wire.requests import Read, Write, decode_request
+from bankd.wire.reads import Read
+from bankd.wire.requests import Write, decode_request
 
 MORE_NS: Final = 1_000_000  # If a turn leaves work, the next one follows after this time.
 HISTORY_CHECK_NS: Final = 500_000_000  # The process reads one whole history file in this time, to find damage.

@@ -24,7 +24,8 @@ from bankd.errors import (
     Unavailable,
 )
 from bankd.types import BALANCE_MAX, LINEARIZABLE, REVERSALS_MAX, LogIndex, TransferStatus
-from bankd.wire.requests import Read, decode_request
+from bankd.wire.reads import Read
+from bankd.wire.requests import decode_request
 from tests.client.every_client import every_client
 from tests.client.fake_server import (
     WAITED_OUT_S,

@@ -22,10 +22,10 @@ from bankd.tls.session import TlsSession, is_tls
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import HEADER_BYTES, FrameKind, encode_frame
-from bankd.wire.gossip_codec import encode_gossip_message
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
-from bankd.wire.raft_codec import encode_message
+from bankd.wire.peers.gossip_codec import encode_gossip_message
+from bankd.wire.peers.raft_codec import encode_message
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.caller import Caller
 from tests.in_process.harness.client import CLUSTER, client_environment

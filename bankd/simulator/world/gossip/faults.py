@@ -40,7 +40,7 @@ from bankd.simulator.world.gossip.plan import (
 )
 from bankd.simulator.world.plans.plan import LastingFault, Storm, Wipe
 from bankd.types import ClusterId, DirectoryId, NodeId
-from bankd.wire.gossip_codec import decode_gossip_message, encode_gossip_message
+from bankd.wire.peers.gossip_codec import decode_gossip_message, encode_gossip_message
 
 FOREVER_NS: Final = 10**18
 LABELS: Final = 1_000

@@ -20,7 +20,7 @@ from bankd.simulator.world.links import Path
 from bankd.simulator.world.plans.plan import Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import NodeId
-from bankd.wire.gossip_codec import decode_gossip_message, encode_gossip_message
+from bankd.wire.peers.gossip_codec import decode_gossip_message, encode_gossip_message
 
 REMEMBERED_MAX: Final = 5_000  # messages that can be replayed
 

@@ -36,8 +36,8 @@ from bankd.core.replica.comparison import DIGEST_BYTES
 from bankd.errors import ProtocolError
 from bankd.pb import gossip_pb2 as pb
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId
+from bankd.wire.peers.raft_codec import COUNTER_MAX
 from bankd.wire.protobuf import is_address, known, parse
-from bankd.wire.raft_codec import COUNTER_MAX
 
 _NODE_ID: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NODE_ID_BYTES_MAX - 1}}}")
 _STATES: Final[Mapping[int, MemberState]] = {int(state): state for state in MemberState}
