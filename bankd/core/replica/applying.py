@@ -122,7 +122,8 @@ class Applier:
     def _counts(self) -> Counts:
         """What counts for snapshots. Before a cluster has history files, all of it is still to come."""
         ledger, has_files = self.ledger, self.version >= HISTORY_SINCE
-        return Counts(ledger.applied_index, ledger.transfer_count, ledger.request_count) if has_files else Counts()
+        counts = Counts(ledger.applied_index, ledger.transfer_count, ledger.request_count, ledger.account_count)
+        return counts if has_files else Counts()
 
     @property
     def applied_index(self) -> LogIndex:
@@ -181,8 +182,13 @@ class Applier:
             self.digests.record(entry.index, self.ledger.digest)
             self.commands_bytes += size
             self.distance_left -= way_per_entry + way_per_byte * size
-            ledger, (entries, transfers, requests) = self.ledger, self._marks
-            if entry.index >= entries or ledger.transfer_count >= transfers or ledger.request_count >= requests:
+            ledger, (entries, transfers, requests, accounts) = self.ledger, self._marks
+            if (
+                entry.index >= entries
+                or ledger.transfer_count >= transfers
+                or ledger.request_count >= requests
+                or ledger.account_count >= accounts
+            ):
                 self._pass_mark()
             reversals, legs = ledger.reversal_count, ledger.leg_work
             budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
@@ -215,7 +221,7 @@ class Applier:
 
     def _pass_mark(self) -> None:
         if self.version >= HISTORY_SINCE:
-            if self._policy.is_due(self._marks, self._counts, self.ledger.account_count):
+            if self._policy.is_due(self._marks, self._counts):
                 self.distance_left = 0
             self._marks = self._policy.next_marks(self._counts)
 

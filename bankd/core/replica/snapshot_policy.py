@@ -16,7 +16,8 @@ In a cluster with history files a snapshot costs little more than the accounts. 
   applies it again;
 - after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
 - after the entry that raises the cluster to this version, if it has so many of either already.
-With more than `rows` accounts every second of these is left out, and so on.
+With more than `rows` accounts every second of these is left out, and so on. That would never let the rows that
+open these accounts leave the memory, so a snapshot is also due after each file's worth of new accounts.
 
 CONFIG entries do not count by size: each node writes its first one itself, and the addresses in it can differ.
 
@@ -41,6 +42,7 @@ class Counts(NamedTuple):
     entries: int = 0
     transfers: int = 0
     requests: int = 0
+    accounts: int = 0
 
 
 @attrs.frozen
@@ -58,17 +60,18 @@ class SnapshotPolicy:
         """Return the counts before which `is_due` need not be asked."""
         return Counts(*[(count // step + 1) * step for count, step in zip(counts, self._steps, strict=True)])
 
-    def is_due(self, marks: Counts, counts: Counts, accounts: int) -> bool:
+    def is_due(self, marks: Counts, counts: Counts) -> bool:
         """Whether a snapshot is due in a cluster with history files.
 
         `marks` are as of before an entry, the others as of after it.
         """
-        steps = [step * (accounts // self.rows + 1) for step in self._steps]
+        *of_rows, of_accounts = self._steps
+        steps = [*[step * (counts.accounts // self.rows + 1) for step in of_rows], of_accounts]
         return any(count // step > (mark - 1) // step for mark, count, step in zip(marks, counts, steps, strict=True))
 
     @property
     def _steps(self) -> Counts:
-        return Counts(max(1, self.rows // ENTRY_ROWS), self.rows, self.rows)
+        return Counts(max(1, self.rows // ENTRY_ROWS), self.rows, self.rows, max(self.rows, FILE_ROWS))
 
     def distance_to_next(self, index: LogIndex, commands_bytes: int) -> int:
         """Return the distance from the entry at `index` to the next snapshot, with this many bytes of commands up to

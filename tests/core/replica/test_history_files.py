@@ -6,7 +6,7 @@ import pytest
 
 from bankd.core.ledger import core, partial_ledger
 from bankd.core.ledger.commands import TransfersDone
-from bankd.core.ledger.filed import PageWanted, RowsWanted
+from bankd.core.ledger.filed import FILE_ROWS, PageWanted, RowsWanted
 from bankd.core.ledger.queries import DryRun, GetTransfer, ListTransfers, TransferFound, TransfersPage
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.replica import applying, history_reads
@@ -407,10 +407,12 @@ def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch
     (Counts(8, 127, 63), 63, True),
     (Counts(7, 128, 63), 128, False),
     (Counts(7, 192, 63), 128, True),
+    (Counts(7, 192, 63), FILE_ROWS - 1, False),
+    (Counts(7, 127, 63), FILE_ROWS, True),
 ])  # fmt: skip
 def test_a_snapshot_is_due_after_so_many_rows_unless_there_are_more_accounts(counts, accounts, is_due):
     policy = SnapshotPolicy(rows=64)
-    assert policy.is_due(policy.next_marks(Counts(6, 100, 60)), counts, accounts) is is_due
+    assert policy.is_due(policy.next_marks(Counts(6, 100, 60)), counts._replace(accounts=accounts)) is is_due
 
 
 def test_the_same_rows_are_read_once_for_several_callers(group):
