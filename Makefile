@@ -122,11 +122,13 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 
 FIGURES := --page docs/performance.md bench/README.md
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about 20 minutes, on a quiet machine)
+performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about 35 minutes, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 $(FIGURES)
 	$(PY) -m bench.lone_transfers $(FIGURES)
 	$(PY) -m bench.many_connections $(FIGURES)
 	$(PY) -m bench.quiet_watches $(FIGURES)
+	$(PY) -m bench.many_accounts $(FIGURES)
+	$(PY) -m bench.dry_run $(FIGURES)
 	$(PY) -m bench.time_shares $(FIGURES)
 	$(PY) -m bench.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)
