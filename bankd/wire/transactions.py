@@ -42,7 +42,7 @@ _NAMES: Final = _Names()
 
 
 def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
-    return SubmitTransactions([decode_transaction(transaction) for transaction in request.transactions])
+    return SubmitTransactions(list(map(decode_transaction, request.transactions[:])))
 
 
 def count_legs(request: pb.SubmitTransactionsRequest) -> int:
@@ -52,13 +52,18 @@ def count_legs(request: pb.SubmitTransactionsRequest) -> int:
 def decode_transaction(message: pb.Transaction) -> Transaction:
     values = {_NAMES[field]: value for field, value in message.ListFields()}
     tx_id, legs = values.pop("tx_id", ""), values.pop("legs", ())
-    return Transaction(TxId(tx_id), list(map(_decode_leg, legs)), _packed(values) if values else NO_VALUES)
+    return Transaction(TxId(tx_id), list(map(_decode_leg, legs[:])), _packed(values) if values else NO_VALUES)
 
 
 def _decode_leg(message: pb.Leg) -> Leg:
+    fields = message.ListFields()  # in the order of their numbers
+    if len(fields) == 1 and _NAMES[fields[0][0]] == "transfer":
+        own = fields[0][1].ListFields()
+        if len(own) == 3 and _NAMES[own[2][0]] == "amount":  # the usual leg, which has nothing else
+            return Leg(_TRANSFER, own[0][1], own[1][1], own[2][1])
     kind = _NO_KIND
     values: dict[str, Any] = {}
-    for field, value in message.ListFields():
+    for field, value in fields:
         if (name := _NAMES[field]) in _OF_EVERY_KIND:
             values[name] = value
         else:
