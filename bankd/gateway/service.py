@@ -77,13 +77,17 @@ class BankGateway:
                 body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
                 return self._forward(Call(method, body, bytes, features=_needed_features(query)), timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
-                row = TransferRow(columns.tx_ids[0], since=needed_version(columns.optional), command=columns)
+                row = TransferRow(
+                    idempotency_key=columns.tx_ids[0], since=needed_version(columns.optional), command=columns
+                )
                 return self._gather(row, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns):
                 batch = _write(method, body, columns.tx_ids[0], needed_features(columns), without_repeats)
                 return self._forward(batch, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
-                return self._gather(TransactionRow(only.tx_id, body=body, legs=len(only.legs)), timeout_s, answer)
+                return self._gather(
+                    TransactionRow(idempotency_key=only.tx_id, body=body, legs=len(only.legs)), timeout_s, answer
+                )
             case Write(command=SubmitTransactions(transactions=[first, *_])):
                 batch = _write(method, body, first.tx_id, Feature.TRANSACTIONS, without_repeated_transactions)
                 return self._forward(batch, timeout_s, answer)

@@ -101,7 +101,7 @@ def transaction_row(
     if (refusal := validate_transaction(transaction)) is not None:
         raise to_error(refusal)
     body = transactions_request((transaction,)).SerializeToString()
-    return TransactionRow(transaction.tx_id, transaction=transaction, body=body)
+    return TransactionRow(idempotency_key=transaction.tx_id, transaction=transaction, body=body)
 
 
 def _legs(given: Iterable[Leg]) -> tuple[Leg, ...]:
