@@ -50,8 +50,9 @@ def wheel(tmp_path_factory):
     return built
 
 
+@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.parametrize("versions", ["highest", pytest.param("lowest-direct", marks=pytest.mark.long)])
+@pytest.mark.parametrize("versions", ["highest", "lowest-direct"])
 def test_an_installed_wheel_runs_the_tour_and_a_gateway(tmp_path, wheel, versions):
     # The requirements are named as well: the "direct" ones are otherwise the wheel alone.
     programs = install(tmp_path, "--resolution", versions, "--requirements", ROOT / "pyproject.toml", wheel)

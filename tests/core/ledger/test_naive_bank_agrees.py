@@ -3,6 +3,7 @@
 M1 to M3, K1 to K10, K14, faults C01, C03, C06 and C08.
 """
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ def naive_answers(naive, command):
             return ["malformed"]
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=400)
 @given(entries)
 def test_every_answer_and_balance_agrees_with_the_naive_bank(drawn):
