@@ -90,18 +90,52 @@ class GetBalanceRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[AccountId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetBalanceResponse(_message.Message):
-    __slots__ = ("balance", "index", "age_ms", "currency", "exponent")
+    __slots__ = ("balance", "index", "age_ms", "currency", "exponent", "held", "incoming", "floor", "available")
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    INCOMING_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_FIELD_NUMBER: _ClassVar[int]
     balance: int
     index: int
     age_ms: int
     currency: str
     exponent: int
-    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ...) -> None: ...
+    held: int
+    incoming: int
+    floor: int
+    available: int
+    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., floor: _Optional[int] = ..., available: _Optional[int] = ...) -> None: ...
+
+class VelocityLimit(_message.Message):
+    __slots__ = ("direction", "period", "amount", "count", "utc_offset_minutes")
+    DIRECTION_FIELD_NUMBER: _ClassVar[int]
+    PERIOD_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    UTC_OFFSET_MINUTES_FIELD_NUMBER: _ClassVar[int]
+    direction: str
+    period: str
+    amount: int
+    count: int
+    utc_offset_minutes: int
+    def __init__(self, direction: _Optional[str] = ..., period: _Optional[str] = ..., amount: _Optional[int] = ..., count: _Optional[int] = ..., utc_offset_minutes: _Optional[int] = ...) -> None: ...
+
+class VelocityUse(_message.Message):
+    __slots__ = ("limit", "amount", "count", "resets_ns")
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    RESETS_NS_FIELD_NUMBER: _ClassVar[int]
+    limit: VelocityLimit
+    amount: int
+    count: int
+    resets_ns: int
+    def __init__(self, limit: _Optional[_Union[VelocityLimit, _Mapping]] = ..., amount: _Optional[int] = ..., count: _Optional[int] = ..., resets_ns: _Optional[int] = ...) -> None: ...
 
 class TransferRequest(_message.Message):
     __slots__ = ("to", "amount", "client_tx_id", "memo", "reference", "reverses", "currency")
@@ -123,7 +157,7 @@ class TransferRequest(_message.Message):
     def __init__(self, to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., currency: _Optional[str] = ..., **kwargs) -> None: ...
 
 class TransferResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated", "reason", "currency", "exponent")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated", "reason", "currency", "exponent", "exceeded")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -134,6 +168,7 @@ class TransferResponse(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -144,7 +179,8 @@ class TransferResponse(_message.Message):
     reason: str
     currency: str
     exponent: int
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ...) -> None: ...
+    exceeded: VelocityUse
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ...) -> None: ...
 
 class GetTransferStatusRequest(_message.Message):
     __slots__ = ("client_tx_id", "read")
@@ -155,7 +191,7 @@ class GetTransferStatusRequest(_message.Message):
     def __init__(self, client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetTransferStatusResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "exceeded", "hold", "held", "released", "rest", "keep_open")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -191,6 +227,12 @@ class GetTransferStatusResponse(_message.Message):
     UP_TO_FIELD_NUMBER: _ClassVar[int]
     SWEEP_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    RELEASED_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
+    KEEP_OPEN_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -218,4 +260,10 @@ class GetTransferStatusResponse(_message.Message):
     up_to: bool
     sweep: bool
     force: bool
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., **kwargs) -> None: ...
+    exceeded: VelocityUse
+    hold: str
+    held: int
+    released: int
+    rest: bool
+    keep_open: bool
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., **kwargs) -> None: ...

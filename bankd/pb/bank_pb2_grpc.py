@@ -83,7 +83,7 @@ class BankServiceServicer(object):
 
     def GetTransferStatus(self, request, context):
         """The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id is that of a
-        transaction or of another kind of leg, which LedgerService.GetTransaction reads.
+        transaction or of a leg that moves no money, which LedgerService.GetTransaction reads.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -22,9 +22,10 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from bankd.pb import bank_pb2 as bankd_dot_pb_dot_bank__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x62\x61nkd/pb/cluster.proto\x12\x10\x62\x61nkd.cluster.v1\"\x16\n\x14GetNodeStatusRequest\"\xba\x07\n\nNodeStatus\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\x06\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x06\x12\x0c\n\x04role\x18\x05 \x01(\t\x12\x0c\n\x04term\x18\x06 \x01(\x04\x12\x11\n\tleader_id\x18\x07 \x01(\t\x12\x12\n\nlast_index\x18\x08 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\t \x01(\x04\x12\x15\n\rapplied_index\x18\n \x01(\x04\x12\x0e\n\x06\x64igest\x18\x0b \x01(\x0c\x12\x11\n\timbalance\x18\x0c \x01(\x12\x12\x10\n\x08\x61\x63\x63ounts\x18\r \x01(\x04\x12\x11\n\ttransfers\x18\x0e \x01(\x04\x12\x0f\n\x07version\x18\x0f \x01(\t\x12\x11\n\tuptime_ms\x18\x10 \x01(\x04\x12\x14\n\x0c\x66sync_p99_us\x18\x11 \x01(\x04\x12)\n\x07members\x18\x12 \x03(\x0b\x32\x18.bankd.cluster.v1.Member\x12\x15\n\rwaiting_calls\x18\x13 \x01(\x04\x12\x11\n\trefilling\x18\x14 \x01(\t\x12\x16\n\x0esnapshot_index\x18\x15 \x01(\x04\x12\x1b\n\x13snapshot_size_bytes\x18\x16 \x01(\x04\x12\x1a\n\x12snapshot_under_way\x18\x17 \x01(\x08\x12\x16\n\x0elog_base_index\x18\x18 \x01(\x04\x12\x11\n\tlog_bytes\x18\x19 \x01(\x04\x12\x16\n\x0esnapshot_bytes\x18\x1a \x01(\x04\x12\x17\n\x0f\x64isk_free_bytes\x18\x1b \x01(\x04\x12\x18\n\x10\x64isk_nearly_full\x18\x1c \x01(\x08\x12\x10\n\x08\x64\x61ta_dir\x18\x1d \x01(\t\x12\x17\n\x0f\x64\x61ta_dir_is_new\x18\x1e \x01(\x08\x12\x17\n\x0f\x63luster_version\x18\x1f \x01(\r\x12\x1b\n\x13\x63luster_version_max\x18  \x01(\r\x12,\n\x08security\x18! \x01(\x0b\x32\x1a.bankd.cluster.v1.Security\x12-\n\tshortages\x18\" \x03(\x0b\x32\x1a.bankd.cluster.v1.Shortage\x12\x15\n\rcommit_p50_us\x18# \x01(\x04\x12\x15\n\rcommit_p99_us\x18$ \x01(\x04\x12\x12\n\ncatches_up\x18% \x01(\x08\x12&\n\x05\x63lock\x18& \x01(\x0b\x32\x17.bankd.cluster.v1.Clock\x12+\n\x04sums\x18\' \x03(\x0b\x32\x1d.bankd.cluster.v1.CurrencySum\"V\n\x0b\x43urrencySum\x12\x10\n\x08\x63urrency\x18\x01 \x01(\t\x12\x10\n\x08\x65xponent\x18\x02 \x01(\r\x12\x11\n\timbalance\x18\x03 \x01(\t\x12\x10\n\x08\x61\x63\x63ounts\x18\x04 \x01(\x04\"W\n\x05\x43lock\x12\x0f\n\x07verdict\x18\x01 \x01(\t\x12\x11\n\toffset_ms\x18\x02 \x01(\x12\x12\x19\n\x0clog_ahead_ms\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0f\n\r_log_ahead_ms\"B\n\x08Shortage\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x16\n\x0erefuses_writes\x18\x03 \x01(\x08\"x\n\x08Security\x12\x10\n\x08tls_mode\x18\x01 \x01(\t\x12\x0c\n\x04\x61uth\x18\x02 \x01(\t\x12\x18\n\x10remote_plaintext\x18\x03 \x01(\x08\x12\x17\n\x0fplaintext_peers\x18\x04 \x03(\t\x12\x19\n\x11plaintext_clients\x18\x05 \x01(\r\"\xe2\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05voter\x18\x03 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x04 \x01(\x04\x12\x0e\n\x06rtt_us\x18\x05 \x01(\x04\x12\x15\n\rlast_heard_ms\x18\x06 \x01(\x04\x12\x11\n\tconnected\x18\x07 \x01(\x08\x12\x11\n\trefilling\x18\x08 \x01(\x08\x12\x12\n\nmesh_state\x18\t \x01(\t\x12\x0f\n\x07outside\x18\n \x01(\t\x12\x10\n\x08identity\x18\x0b \x01(\x06\x12\x0e\n\x06\x63hange\x18\x0c \x01(\t\"\x13\n\x11GetMembersRequest\"T\n\x12GetMembersResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12-\n\x07members\x18\x02 \x03(\x0b\x32\x1c.bankd.cluster.v1.MeshMember\"\xcc\x02\n\nMeshMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x10\n\x08identity\x18\x05 \x01(\x06\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x10\n\x08since_ms\x18\x07 \x01(\x04\x12\x15\n\rlast_heard_ms\x18\x08 \x01(\x04\x12\x0e\n\x06rtt_us\x18\t \x01(\x04\x12\x15\n\rapplied_index\x18\n \x01(\x04\x12\x0e\n\x06\x64igest\x18\x0b \x01(\x0c\x12\x0f\n\x07version\x18\x0c \x01(\t\x12\x38\n\x06labels\x18\r \x03(\x0b\x32(.bankd.cluster.v1.MeshMember.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"!\n\x10GetDigestRequest\x12\r\n\x05index\x18\x01 \x01(\x04\"E\n\x11GetDigestResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x11\n\timbalance\x18\x03 \x01(\x12\"+\n\x19TransferLeadershipRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\"=\n\x1aTransferLeadershipResponse\x12\x11\n\tleader_id\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x04\"a\n\x14\x43hangeMembersRequest\x12(\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\x1b.bankd.cluster.v1.NewMember\x12\x0e\n\x06remove\x18\x02 \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\">\n\tNewMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07learner\x18\x03 \x01(\x08\"\xce\x01\n\x15\x43hangeMembersResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x03(\t\x12\x10\n\x08learners\x18\x03 \x03(\t\x12\x0c\n\x04\x64one\x18\x04 \x01(\x08\x12\x0f\n\x07\x61waited\x18\x05 \x01(\t\x12\x13\n\x0bmatch_index\x18\x06 \x01(\x04\x12\x12\n\nlast_index\x18\x07 \x01(\x04\x12\x1b\n\x13snapshot_size_bytes\x18\x08 \x01(\x04\x12\x1f\n\x17snapshot_received_bytes\x18\t \x01(\x04\"\x17\n\x15UpgradeClusterRequest\"8\n\x16UpgradeClusterResponse\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x04\"*\n\x16TriggerSnapshotRequest\x12\x10\n\x08\x61t_least\x18\x01 \x01(\x04\"p\n\x17TriggerSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x12\n\ncontent_id\x18\x04 \x01(\x0c\x12\x10\n\x08taken_ms\x18\x05 \x01(\x04\"B\n\x13ReadSnapshotRequest\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"y\n\x14ReadSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x12\n\ncontent_id\x18\x04 \x01(\x0c\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x32\x95\x06\n\x0e\x43lusterService\x12U\n\rGetNodeStatus\x12&.bankd.cluster.v1.GetNodeStatusRequest\x1a\x1c.bankd.cluster.v1.NodeStatus\x12W\n\nGetMembers\x12#.bankd.cluster.v1.GetMembersRequest\x1a$.bankd.cluster.v1.GetMembersResponse\x12T\n\tGetDigest\x12\".bankd.cluster.v1.GetDigestRequest\x1a#.bankd.cluster.v1.GetDigestResponse\x12o\n\x12TransferLeadership\x12+.bankd.cluster.v1.TransferLeadershipRequest\x1a,.bankd.cluster.v1.TransferLeadershipResponse\x12`\n\rChangeMembers\x12&.bankd.cluster.v1.ChangeMembersRequest\x1a\'.bankd.cluster.v1.ChangeMembersResponse\x12\x63\n\x0eUpgradeCluster\x12\'.bankd.cluster.v1.UpgradeClusterRequest\x1a(.bankd.cluster.v1.UpgradeClusterResponse\x12\x66\n\x0fTriggerSnapshot\x12(.bankd.cluster.v1.TriggerSnapshotRequest\x1a).bankd.cluster.v1.TriggerSnapshotResponse\x12]\n\x0cReadSnapshot\x12%.bankd.cluster.v1.ReadSnapshotRequest\x1a&.bankd.cluster.v1.ReadSnapshotResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x62\x61nkd/pb/cluster.proto\x12\x10\x62\x61nkd.cluster.v1\x1a\x13\x62\x61nkd/pb/bank.proto\"\x16\n\x14GetNodeStatusRequest\"\xe2\x07\n\nNodeStatus\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\x06\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x06\x12\x0c\n\x04role\x18\x05 \x01(\t\x12\x0c\n\x04term\x18\x06 \x01(\x04\x12\x11\n\tleader_id\x18\x07 \x01(\t\x12\x12\n\nlast_index\x18\x08 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\t \x01(\x04\x12\x15\n\rapplied_index\x18\n \x01(\x04\x12\x0e\n\x06\x64igest\x18\x0b \x01(\x0c\x12\x11\n\timbalance\x18\x0c \x01(\x12\x12\x10\n\x08\x61\x63\x63ounts\x18\r \x01(\x04\x12\x11\n\ttransfers\x18\x0e \x01(\x04\x12\x0f\n\x07version\x18\x0f \x01(\t\x12\x11\n\tuptime_ms\x18\x10 \x01(\x04\x12\x14\n\x0c\x66sync_p99_us\x18\x11 \x01(\x04\x12)\n\x07members\x18\x12 \x03(\x0b\x32\x18.bankd.cluster.v1.Member\x12\x15\n\rwaiting_calls\x18\x13 \x01(\x04\x12\x11\n\trefilling\x18\x14 \x01(\t\x12\x16\n\x0esnapshot_index\x18\x15 \x01(\x04\x12\x1b\n\x13snapshot_size_bytes\x18\x16 \x01(\x04\x12\x1a\n\x12snapshot_under_way\x18\x17 \x01(\x08\x12\x16\n\x0elog_base_index\x18\x18 \x01(\x04\x12\x11\n\tlog_bytes\x18\x19 \x01(\x04\x12\x16\n\x0esnapshot_bytes\x18\x1a \x01(\x04\x12\x17\n\x0f\x64isk_free_bytes\x18\x1b \x01(\x04\x12\x18\n\x10\x64isk_nearly_full\x18\x1c \x01(\x08\x12\x10\n\x08\x64\x61ta_dir\x18\x1d \x01(\t\x12\x17\n\x0f\x64\x61ta_dir_is_new\x18\x1e \x01(\x08\x12\x17\n\x0f\x63luster_version\x18\x1f \x01(\r\x12\x1b\n\x13\x63luster_version_max\x18  \x01(\r\x12,\n\x08security\x18! \x01(\x0b\x32\x1a.bankd.cluster.v1.Security\x12-\n\tshortages\x18\" \x03(\x0b\x32\x1a.bankd.cluster.v1.Shortage\x12\x15\n\rcommit_p50_us\x18# \x01(\x04\x12\x15\n\rcommit_p99_us\x18$ \x01(\x04\x12\x12\n\ncatches_up\x18% \x01(\x08\x12&\n\x05\x63lock\x18& \x01(\x0b\x32\x17.bankd.cluster.v1.Clock\x12+\n\x04sums\x18\' \x03(\x0b\x32\x1d.bankd.cluster.v1.CurrencySum\x12&\n\x05holds\x18( \x01(\x0b\x32\x17.bankd.cluster.v1.Holds\"\\\n\x05Holds\x12\x0c\n\x04open\x18\x01 \x01(\x04\x12\x10\n\x08open_max\x18\x02 \x01(\x04\x12\x0f\n\x07overdue\x18\x03 \x01(\x04\x12\x12\n\noverdue_ms\x18\x04 \x01(\x04\x12\x0e\n\x06placed\x18\x05 \x01(\x04\"V\n\x0b\x43urrencySum\x12\x10\n\x08\x63urrency\x18\x01 \x01(\t\x12\x10\n\x08\x65xponent\x18\x02 \x01(\r\x12\x11\n\timbalance\x18\x03 \x01(\t\x12\x10\n\x08\x61\x63\x63ounts\x18\x04 \x01(\x04\"W\n\x05\x43lock\x12\x0f\n\x07verdict\x18\x01 \x01(\t\x12\x11\n\toffset_ms\x18\x02 \x01(\x12\x12\x19\n\x0clog_ahead_ms\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0f\n\r_log_ahead_ms\"B\n\x08Shortage\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x16\n\x0erefuses_writes\x18\x03 \x01(\x08\"x\n\x08Security\x12\x10\n\x08tls_mode\x18\x01 \x01(\t\x12\x0c\n\x04\x61uth\x18\x02 \x01(\t\x12\x18\n\x10remote_plaintext\x18\x03 \x01(\x08\x12\x17\n\x0fplaintext_peers\x18\x04 \x03(\t\x12\x19\n\x11plaintext_clients\x18\x05 \x01(\r\"\xe2\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05voter\x18\x03 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x04 \x01(\x04\x12\x0e\n\x06rtt_us\x18\x05 \x01(\x04\x12\x15\n\rlast_heard_ms\x18\x06 \x01(\x04\x12\x11\n\tconnected\x18\x07 \x01(\x08\x12\x11\n\trefilling\x18\x08 \x01(\x08\x12\x12\n\nmesh_state\x18\t \x01(\t\x12\x0f\n\x07outside\x18\n \x01(\t\x12\x10\n\x08identity\x18\x0b \x01(\x06\x12\x0e\n\x06\x63hange\x18\x0c \x01(\t\"\x13\n\x11GetMembersRequest\"T\n\x12GetMembersResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12-\n\x07members\x18\x02 \x03(\x0b\x32\x1c.bankd.cluster.v1.MeshMember\"\xcc\x02\n\nMeshMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x10\n\x08identity\x18\x05 \x01(\x06\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x10\n\x08since_ms\x18\x07 \x01(\x04\x12\x15\n\rlast_heard_ms\x18\x08 \x01(\x04\x12\x0e\n\x06rtt_us\x18\t \x01(\x04\x12\x15\n\rapplied_index\x18\n \x01(\x04\x12\x0e\n\x06\x64igest\x18\x0b \x01(\x0c\x12\x0f\n\x07version\x18\x0c \x01(\t\x12\x38\n\x06labels\x18\r \x03(\x0b\x32(.bankd.cluster.v1.MeshMember.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"!\n\x10GetDigestRequest\x12\r\n\x05index\x18\x01 \x01(\x04\"E\n\x11GetDigestResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x11\n\timbalance\x18\x03 \x01(\x12\"+\n\x19TransferLeadershipRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\"=\n\x1aTransferLeadershipResponse\x12\x11\n\tleader_id\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x04\"a\n\x14\x43hangeMembersRequest\x12(\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\x1b.bankd.cluster.v1.NewMember\x12\x0e\n\x06remove\x18\x02 \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\">\n\tNewMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07learner\x18\x03 \x01(\x08\"\xce\x01\n\x15\x43hangeMembersResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x03(\t\x12\x10\n\x08learners\x18\x03 \x03(\t\x12\x0c\n\x04\x64one\x18\x04 \x01(\x08\x12\x0f\n\x07\x61waited\x18\x05 \x01(\t\x12\x13\n\x0bmatch_index\x18\x06 \x01(\x04\x12\x12\n\nlast_index\x18\x07 \x01(\x04\x12\x1b\n\x13snapshot_size_bytes\x18\x08 \x01(\x04\x12\x1f\n\x17snapshot_received_bytes\x18\t \x01(\x04\"\x17\n\x15UpgradeClusterRequest\"8\n\x16UpgradeClusterResponse\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x04\"*\n\x16TriggerSnapshotRequest\x12\x10\n\x08\x61t_least\x18\x01 \x01(\x04\"p\n\x17TriggerSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x12\n\ncontent_id\x18\x04 \x01(\x0c\x12\x10\n\x08taken_ms\x18\x05 \x01(\x04\"[\n\x11ReadBlocksRequest\x12\x13\n\x0bof_accounts\x18\x01 \x01(\x08\x12\r\n\x05\x66irst\x18\x02 \x01(\x04\x12\"\n\x04read\x18\x03 \x01(\x0b\x32\x14.bank.v1.ReadOptions\"A\n\x12ReadBlocksResponse\x12\r\n\x05state\x18\x01 \x01(\x0c\x12\r\n\x05\x66irst\x18\x02 \x01(\x04\x12\r\n\x05\x66iled\x18\x03 \x03(\x0c\"B\n\x13ReadSnapshotRequest\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"y\n\x14ReadSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x12\n\ncontent_id\x18\x04 \x01(\x0c\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x32\xee\x06\n\x0e\x43lusterService\x12U\n\rGetNodeStatus\x12&.bankd.cluster.v1.GetNodeStatusRequest\x1a\x1c.bankd.cluster.v1.NodeStatus\x12W\n\nGetMembers\x12#.bankd.cluster.v1.GetMembersRequest\x1a$.bankd.cluster.v1.GetMembersResponse\x12T\n\tGetDigest\x12\".bankd.cluster.v1.GetDigestRequest\x1a#.bankd.cluster.v1.GetDigestResponse\x12o\n\x12TransferLeadership\x12+.bankd.cluster.v1.TransferLeadershipRequest\x1a,.bankd.cluster.v1.TransferLeadershipResponse\x12`\n\rChangeMembers\x12&.bankd.cluster.v1.ChangeMembersRequest\x1a\'.bankd.cluster.v1.ChangeMembersResponse\x12\x63\n\x0eUpgradeCluster\x12\'.bankd.cluster.v1.UpgradeClusterRequest\x1a(.bankd.cluster.v1.UpgradeClusterResponse\x12\x66\n\x0fTriggerSnapshot\x12(.bankd.cluster.v1.TriggerSnapshotRequest\x1a).bankd.cluster.v1.TriggerSnapshotResponse\x12]\n\x0cReadSnapshot\x12%.bankd.cluster.v1.ReadSnapshotRequest\x1a&.bankd.cluster.v1.ReadSnapshotResponse\x12W\n\nReadBlocks\x12#.bankd.cluster.v1.ReadBlocksRequest\x1a$.bankd.cluster.v1.ReadBlocksResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,54 +34,60 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_MESHMEMBER_LABELSENTRY']._loaded_options = None
   _globals['_MESHMEMBER_LABELSENTRY']._serialized_options = b'8\001'
-  _globals['_GETNODESTATUSREQUEST']._serialized_start=44
-  _globals['_GETNODESTATUSREQUEST']._serialized_end=66
-  _globals['_NODESTATUS']._serialized_start=69
-  _globals['_NODESTATUS']._serialized_end=1023
-  _globals['_CURRENCYSUM']._serialized_start=1025
-  _globals['_CURRENCYSUM']._serialized_end=1111
-  _globals['_CLOCK']._serialized_start=1113
-  _globals['_CLOCK']._serialized_end=1200
-  _globals['_SHORTAGE']._serialized_start=1202
-  _globals['_SHORTAGE']._serialized_end=1268
-  _globals['_SECURITY']._serialized_start=1270
-  _globals['_SECURITY']._serialized_end=1390
-  _globals['_MEMBER']._serialized_start=1393
-  _globals['_MEMBER']._serialized_end=1619
-  _globals['_GETMEMBERSREQUEST']._serialized_start=1621
-  _globals['_GETMEMBERSREQUEST']._serialized_end=1640
-  _globals['_GETMEMBERSRESPONSE']._serialized_start=1642
-  _globals['_GETMEMBERSRESPONSE']._serialized_end=1726
-  _globals['_MESHMEMBER']._serialized_start=1729
-  _globals['_MESHMEMBER']._serialized_end=2061
-  _globals['_MESHMEMBER_LABELSENTRY']._serialized_start=2016
-  _globals['_MESHMEMBER_LABELSENTRY']._serialized_end=2061
-  _globals['_GETDIGESTREQUEST']._serialized_start=2063
-  _globals['_GETDIGESTREQUEST']._serialized_end=2096
-  _globals['_GETDIGESTRESPONSE']._serialized_start=2098
-  _globals['_GETDIGESTRESPONSE']._serialized_end=2167
-  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_start=2169
-  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_end=2212
-  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_start=2214
-  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_end=2275
-  _globals['_CHANGEMEMBERSREQUEST']._serialized_start=2277
-  _globals['_CHANGEMEMBERSREQUEST']._serialized_end=2374
-  _globals['_NEWMEMBER']._serialized_start=2376
-  _globals['_NEWMEMBER']._serialized_end=2438
-  _globals['_CHANGEMEMBERSRESPONSE']._serialized_start=2441
-  _globals['_CHANGEMEMBERSRESPONSE']._serialized_end=2647
-  _globals['_UPGRADECLUSTERREQUEST']._serialized_start=2649
-  _globals['_UPGRADECLUSTERREQUEST']._serialized_end=2672
-  _globals['_UPGRADECLUSTERRESPONSE']._serialized_start=2674
-  _globals['_UPGRADECLUSTERRESPONSE']._serialized_end=2730
-  _globals['_TRIGGERSNAPSHOTREQUEST']._serialized_start=2732
-  _globals['_TRIGGERSNAPSHOTREQUEST']._serialized_end=2774
-  _globals['_TRIGGERSNAPSHOTRESPONSE']._serialized_start=2776
-  _globals['_TRIGGERSNAPSHOTRESPONSE']._serialized_end=2888
-  _globals['_READSNAPSHOTREQUEST']._serialized_start=2890
-  _globals['_READSNAPSHOTREQUEST']._serialized_end=2956
-  _globals['_READSNAPSHOTRESPONSE']._serialized_start=2958
-  _globals['_READSNAPSHOTRESPONSE']._serialized_end=3079
-  _globals['_CLUSTERSERVICE']._serialized_start=3082
-  _globals['_CLUSTERSERVICE']._serialized_end=3871
+  _globals['_GETNODESTATUSREQUEST']._serialized_start=65
+  _globals['_GETNODESTATUSREQUEST']._serialized_end=87
+  _globals['_NODESTATUS']._serialized_start=90
+  _globals['_NODESTATUS']._serialized_end=1084
+  _globals['_HOLDS']._serialized_start=1086
+  _globals['_HOLDS']._serialized_end=1178
+  _globals['_CURRENCYSUM']._serialized_start=1180
+  _globals['_CURRENCYSUM']._serialized_end=1266
+  _globals['_CLOCK']._serialized_start=1268
+  _globals['_CLOCK']._serialized_end=1355
+  _globals['_SHORTAGE']._serialized_start=1357
+  _globals['_SHORTAGE']._serialized_end=1423
+  _globals['_SECURITY']._serialized_start=1425
+  _globals['_SECURITY']._serialized_end=1545
+  _globals['_MEMBER']._serialized_start=1548
+  _globals['_MEMBER']._serialized_end=1774
+  _globals['_GETMEMBERSREQUEST']._serialized_start=1776
+  _globals['_GETMEMBERSREQUEST']._serialized_end=1795
+  _globals['_GETMEMBERSRESPONSE']._serialized_start=1797
+  _globals['_GETMEMBERSRESPONSE']._serialized_end=1881
+  _globals['_MESHMEMBER']._serialized_start=1884
+  _globals['_MESHMEMBER']._serialized_end=2216
+  _globals['_MESHMEMBER_LABELSENTRY']._serialized_start=2171
+  _globals['_MESHMEMBER_LABELSENTRY']._serialized_end=2216
+  _globals['_GETDIGESTREQUEST']._serialized_start=2218
+  _globals['_GETDIGESTREQUEST']._serialized_end=2251
+  _globals['_GETDIGESTRESPONSE']._serialized_start=2253
+  _globals['_GETDIGESTRESPONSE']._serialized_end=2322
+  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_start=2324
+  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_end=2367
+  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_start=2369
+  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_end=2430
+  _globals['_CHANGEMEMBERSREQUEST']._serialized_start=2432
+  _globals['_CHANGEMEMBERSREQUEST']._serialized_end=2529
+  _globals['_NEWMEMBER']._serialized_start=2531
+  _globals['_NEWMEMBER']._serialized_end=2593
+  _globals['_CHANGEMEMBERSRESPONSE']._serialized_start=2596
+  _globals['_CHANGEMEMBERSRESPONSE']._serialized_end=2802
+  _globals['_UPGRADECLUSTERREQUEST']._serialized_start=2804
+  _globals['_UPGRADECLUSTERREQUEST']._serialized_end=2827
+  _globals['_UPGRADECLUSTERRESPONSE']._serialized_start=2829
+  _globals['_UPGRADECLUSTERRESPONSE']._serialized_end=2885
+  _globals['_TRIGGERSNAPSHOTREQUEST']._serialized_start=2887
+  _globals['_TRIGGERSNAPSHOTREQUEST']._serialized_end=2929
+  _globals['_TRIGGERSNAPSHOTRESPONSE']._serialized_start=2931
+  _globals['_TRIGGERSNAPSHOTRESPONSE']._serialized_end=3043
+  _globals['_READBLOCKSREQUEST']._serialized_start=3045
+  _globals['_READBLOCKSREQUEST']._serialized_end=3136
+  _globals['_READBLOCKSRESPONSE']._serialized_start=3138
+  _globals['_READBLOCKSRESPONSE']._serialized_end=3203
+  _globals['_READSNAPSHOTREQUEST']._serialized_start=3205
+  _globals['_READSNAPSHOTREQUEST']._serialized_end=3271
+  _globals['_READSNAPSHOTRESPONSE']._serialized_start=3273
+  _globals['_READSNAPSHOTRESPONSE']._serialized_end=3394
+  _globals['_CLUSTERSERVICE']._serialized_start=3397
+  _globals['_CLUSTERSERVICE']._serialized_end=4275
 # @@protoc_insertion_point(module_scope)

@@ -1,3 +1,4 @@
+from bankd.pb import bank_pb2 as _bank_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -11,7 +12,7 @@ class GetNodeStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "last_index", "commit_index", "applied_index", "digest", "imbalance", "accounts", "transfers", "version", "uptime_ms", "fsync_p99_us", "members", "waiting_calls", "refilling", "snapshot_index", "snapshot_size_bytes", "snapshot_under_way", "log_base_index", "log_bytes", "snapshot_bytes", "disk_free_bytes", "disk_nearly_full", "data_dir", "data_dir_is_new", "cluster_version", "cluster_version_max", "security", "shortages", "commit_p50_us", "commit_p99_us", "catches_up", "clock", "sums")
+    __slots__ = ("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "last_index", "commit_index", "applied_index", "digest", "imbalance", "accounts", "transfers", "version", "uptime_ms", "fsync_p99_us", "members", "waiting_calls", "refilling", "snapshot_index", "snapshot_size_bytes", "snapshot_under_way", "log_base_index", "log_bytes", "snapshot_bytes", "disk_free_bytes", "disk_nearly_full", "data_dir", "data_dir_is_new", "cluster_version", "cluster_version_max", "security", "shortages", "commit_p50_us", "commit_p99_us", "catches_up", "clock", "sums", "holds")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -51,6 +52,7 @@ class NodeStatus(_message.Message):
     CATCHES_UP_FIELD_NUMBER: _ClassVar[int]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     SUMS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     cluster_id: int
     node_id: str
@@ -90,7 +92,22 @@ class NodeStatus(_message.Message):
     catches_up: bool
     clock: Clock
     sums: _containers.RepeatedCompositeFieldContainer[CurrencySum]
-    def __init__(self, cluster: _Optional[str] = ..., cluster_id: _Optional[int] = ..., node_id: _Optional[str] = ..., incarnation: _Optional[int] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., leader_id: _Optional[str] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., digest: _Optional[bytes] = ..., imbalance: _Optional[int] = ..., accounts: _Optional[int] = ..., transfers: _Optional[int] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., fsync_p99_us: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., waiting_calls: _Optional[int] = ..., refilling: _Optional[str] = ..., snapshot_index: _Optional[int] = ..., snapshot_size_bytes: _Optional[int] = ..., snapshot_under_way: bool = ..., log_base_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., snapshot_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_nearly_full: bool = ..., data_dir: _Optional[str] = ..., data_dir_is_new: bool = ..., cluster_version: _Optional[int] = ..., cluster_version_max: _Optional[int] = ..., security: _Optional[_Union[Security, _Mapping]] = ..., shortages: _Optional[_Iterable[_Union[Shortage, _Mapping]]] = ..., commit_p50_us: _Optional[int] = ..., commit_p99_us: _Optional[int] = ..., catches_up: bool = ..., clock: _Optional[_Union[Clock, _Mapping]] = ..., sums: _Optional[_Iterable[_Union[CurrencySum, _Mapping]]] = ...) -> None: ...
+    holds: Holds
+    def __init__(self, cluster: _Optional[str] = ..., cluster_id: _Optional[int] = ..., node_id: _Optional[str] = ..., incarnation: _Optional[int] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., leader_id: _Optional[str] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., digest: _Optional[bytes] = ..., imbalance: _Optional[int] = ..., accounts: _Optional[int] = ..., transfers: _Optional[int] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., fsync_p99_us: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., waiting_calls: _Optional[int] = ..., refilling: _Optional[str] = ..., snapshot_index: _Optional[int] = ..., snapshot_size_bytes: _Optional[int] = ..., snapshot_under_way: bool = ..., log_base_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., snapshot_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_nearly_full: bool = ..., data_dir: _Optional[str] = ..., data_dir_is_new: bool = ..., cluster_version: _Optional[int] = ..., cluster_version_max: _Optional[int] = ..., security: _Optional[_Union[Security, _Mapping]] = ..., shortages: _Optional[_Iterable[_Union[Shortage, _Mapping]]] = ..., commit_p50_us: _Optional[int] = ..., commit_p99_us: _Optional[int] = ..., catches_up: bool = ..., clock: _Optional[_Union[Clock, _Mapping]] = ..., sums: _Optional[_Iterable[_Union[CurrencySum, _Mapping]]] = ..., holds: _Optional[_Union[Holds, _Mapping]] = ...) -> None: ...
+
+class Holds(_message.Message):
+    __slots__ = ("open", "open_max", "overdue", "overdue_ms", "placed")
+    OPEN_FIELD_NUMBER: _ClassVar[int]
+    OPEN_MAX_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_MS_FIELD_NUMBER: _ClassVar[int]
+    PLACED_FIELD_NUMBER: _ClassVar[int]
+    open: int
+    open_max: int
+    overdue: int
+    overdue_ms: int
+    placed: int
+    def __init__(self, open: _Optional[int] = ..., open_max: _Optional[int] = ..., overdue: _Optional[int] = ..., overdue_ms: _Optional[int] = ..., placed: _Optional[int] = ...) -> None: ...
 
 class CurrencySum(_message.Message):
     __slots__ = ("currency", "exponent", "imbalance", "accounts")
@@ -318,6 +335,26 @@ class TriggerSnapshotResponse(_message.Message):
     content_id: bytes
     taken_ms: int
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., size_bytes: _Optional[int] = ..., content_id: _Optional[bytes] = ..., taken_ms: _Optional[int] = ...) -> None: ...
+
+class ReadBlocksRequest(_message.Message):
+    __slots__ = ("of_accounts", "first", "read")
+    OF_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    of_accounts: bool
+    first: int
+    read: _bank_pb2.ReadOptions
+    def __init__(self, of_accounts: bool = ..., first: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class ReadBlocksResponse(_message.Message):
+    __slots__ = ("state", "first", "filed")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    FILED_FIELD_NUMBER: _ClassVar[int]
+    state: bytes
+    first: int
+    filed: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, state: _Optional[bytes] = ..., first: _Optional[int] = ..., filed: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ReadSnapshotRequest(_message.Message):
     __slots__ = ("index", "term", "offset")

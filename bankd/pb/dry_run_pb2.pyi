@@ -61,26 +61,79 @@ class Part(_message.Message):
     def __init__(self, create_account: _Optional[bytes] = ..., submit_transfers: _Optional[bytes] = ..., submit_transactions: _Optional[bytes] = ..., differs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Currencies(_message.Message):
-    __slots__ = ("currencies",)
+    __slots__ = ("currencies", "time_ns", "holds_placed", "open_holds", "callers_holds", "last_closed_day")
+    class CallersHoldsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_PLACED_FIELD_NUMBER: _ClassVar[int]
+    OPEN_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    CALLERS_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    LAST_CLOSED_DAY_FIELD_NUMBER: _ClassVar[int]
     currencies: _containers.RepeatedCompositeFieldContainer[_ledger_pb2.Currency]
-    def __init__(self, currencies: _Optional[_Iterable[_Union[_ledger_pb2.Currency, _Mapping]]] = ...) -> None: ...
+    time_ns: int
+    holds_placed: int
+    open_holds: int
+    callers_holds: _containers.ScalarMap[str, int]
+    last_closed_day: str
+    def __init__(self, currencies: _Optional[_Iterable[_Union[_ledger_pb2.Currency, _Mapping]]] = ..., time_ns: _Optional[int] = ..., holds_placed: _Optional[int] = ..., open_holds: _Optional[int] = ..., callers_holds: _Optional[_Mapping[str, int]] = ..., last_closed_day: _Optional[str] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("balance", "currency", "floor", "ceiling", "state", "labels")
+    __slots__ = ("balance", "currency", "floor", "ceiling", "state", "labels", "held", "incoming", "limits", "used")
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     FLOOR_FIELD_NUMBER: _ClassVar[int]
     CEILING_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    INCOMING_FIELD_NUMBER: _ClassVar[int]
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
     balance: int
     currency: str
     floor: int
     ceiling: int
     state: str
     labels: str
-    def __init__(self, balance: _Optional[int] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[str] = ...) -> None: ...
+    held: int
+    incoming: int
+    limits: str
+    used: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, balance: _Optional[int] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[str] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., limits: _Optional[str] = ..., used: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Hold(_message.Message):
+    __slots__ = ("source", "target", "caller", "expires_ns", "number", "amount", "held", "captured", "created_ns", "parts", "counts_out", "counts_in")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_NS_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    CAPTURED_FIELD_NUMBER: _ClassVar[int]
+    CREATED_NS_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_OUT_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_IN_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    caller: str
+    expires_ns: int
+    number: int
+    amount: int
+    held: int
+    captured: int
+    created_ns: int
+    parts: int
+    counts_out: bool
+    counts_in: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., caller: _Optional[str] = ..., expires_ns: _Optional[int] = ..., number: _Optional[int] = ..., amount: _Optional[int] = ..., held: _Optional[int] = ..., captured: _Optional[int] = ..., created_ns: _Optional[int] = ..., parts: _Optional[int] = ..., counts_out: bool = ..., counts_in: bool = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("source", "target", "amount", "reason", "index", "time_ns", "available", "missing", "texts", "numbers", "reversed", "reversals")

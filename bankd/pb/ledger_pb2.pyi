@@ -42,7 +42,7 @@ class SubmitTransfersResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., time_ns: _Optional[int] = ..., outcomes: _Optional[bytes] = ..., details: _Optional[_Iterable[_Union[TransferDetail, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransferDetail(_message.Message):
-    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated", "reason")
+    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated", "reason", "exceeded")
     ROW_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -51,6 +51,7 @@ class TransferDetail(_message.Message):
     MISSING_FIELD_NUMBER: _ClassVar[int]
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
     row: int
     index: int
     time_ns: int
@@ -59,7 +60,8 @@ class TransferDetail(_message.Message):
     missing: _containers.RepeatedScalarFieldContainer[str]
     repeated: bool
     reason: str
-    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ...) -> None: ...
+    exceeded: _bank_pb2.VelocityUse
+    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ...) -> None: ...
 
 class SubmitTransactionsRequest(_message.Message):
     __slots__ = ("transactions",)
@@ -91,12 +93,16 @@ class Transaction(_message.Message):
     def __init__(self, tx_id: _Optional[str] = ..., legs: _Optional[_Iterable[_Union[Leg, _Mapping]]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Leg(_message.Message):
-    __slots__ = ("transfer", "open", "update", "check", "currency", "memo", "reference", "value_date")
+    __slots__ = ("transfer", "open", "update", "check", "currency", "hold", "capture", "release", "close_period", "memo", "reference", "value_date")
     TRANSFER_FIELD_NUMBER: _ClassVar[int]
     OPEN_FIELD_NUMBER: _ClassVar[int]
     UPDATE_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    CAPTURE_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    CLOSE_PERIOD_FIELD_NUMBER: _ClassVar[int]
     MEMO_FIELD_NUMBER: _ClassVar[int]
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
@@ -105,10 +111,14 @@ class Leg(_message.Message):
     update: UpdateLeg
     check: CheckLeg
     currency: CurrencyLeg
+    hold: HoldLeg
+    capture: CaptureLeg
+    release: ReleaseLeg
+    close_period: ClosePeriodLeg
     memo: str
     reference: str
     value_date: str
-    def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
+    def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., hold: _Optional[_Union[HoldLeg, _Mapping]] = ..., capture: _Optional[_Union[CaptureLeg, _Mapping]] = ..., release: _Optional[_Union[ReleaseLeg, _Mapping]] = ..., close_period: _Optional[_Union[ClosePeriodLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
 
 class TransferLeg(_message.Message):
     __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force")
@@ -130,8 +140,70 @@ class TransferLeg(_message.Message):
     force: bool
     def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ...) -> None: ...
 
+class HoldLeg(_message.Message):
+    __slots__ = ("source", "target", "amount", "currency", "up_to", "force", "expires_in_ms", "never_expires")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    NEVER_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    amount: int
+    currency: str
+    up_to: bool
+    force: bool
+    expires_in_ms: int
+    never_expires: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ...) -> None: ...
+
+class CaptureLeg(_message.Message):
+    __slots__ = ("source", "target", "amount", "currency", "force", "hold", "rest", "keep_open")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
+    KEEP_OPEN_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    amount: int
+    currency: str
+    force: bool
+    hold: str
+    rest: bool
+    keep_open: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., force: bool = ..., hold: _Optional[str] = ..., rest: bool = ..., keep_open: bool = ...) -> None: ...
+
+class ReleaseLeg(_message.Message):
+    __slots__ = ("source", "target", "amount", "currency", "hold", "rest")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    amount: int
+    currency: str
+    hold: str
+    rest: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., hold: _Optional[str] = ..., rest: bool = ...) -> None: ...
+
+class VelocityLimits(_message.Message):
+    __slots__ = ("limits",)
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    limits: _containers.RepeatedCompositeFieldContainer[_bank_pb2.VelocityLimit]
+    def __init__(self, limits: _Optional[_Iterable[_Union[_bank_pb2.VelocityLimit, _Mapping]]] = ...) -> None: ...
+
 class OpenLeg(_message.Message):
-    __slots__ = ("account", "currency", "floor", "ceiling", "state", "account_labels", "exist_ok")
+    __slots__ = ("account", "currency", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity")
     class AccountLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +218,7 @@ class OpenLeg(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
     EXIST_OK_FIELD_NUMBER: _ClassVar[int]
+    VELOCITY_FIELD_NUMBER: _ClassVar[int]
     account: str
     currency: str
     floor: int
@@ -153,10 +226,11 @@ class OpenLeg(_message.Message):
     state: str
     account_labels: _containers.ScalarMap[str, str]
     exist_ok: bool
-    def __init__(self, account: _Optional[str] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ...) -> None: ...
+    velocity: VelocityLimits
+    def __init__(self, account: _Optional[str] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ...) -> None: ...
 
 class UpdateLeg(_message.Message):
-    __slots__ = ("account", "floor", "ceiling", "state", "account_labels")
+    __slots__ = ("account", "floor", "ceiling", "state", "account_labels", "velocity")
     class AccountLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -169,12 +243,14 @@ class UpdateLeg(_message.Message):
     CEILING_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
+    VELOCITY_FIELD_NUMBER: _ClassVar[int]
     account: str
     floor: int
     ceiling: int
     state: str
     account_labels: _containers.ScalarMap[str, str]
-    def __init__(self, account: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    velocity: VelocityLimits
+    def __init__(self, account: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ...) -> None: ...
 
 class CheckLeg(_message.Message):
     __slots__ = ("account", "balance_min", "balance_max", "available_min", "available_max")
@@ -200,6 +276,12 @@ class CurrencyLeg(_message.Message):
     is_default: bool
     def __init__(self, currency: _Optional[str] = ..., exponent: _Optional[int] = ..., is_default: bool = ...) -> None: ...
 
+class ClosePeriodLeg(_message.Message):
+    __slots__ = ("last_day",)
+    LAST_DAY_FIELD_NUMBER: _ClassVar[int]
+    last_day: str
+    def __init__(self, last_day: _Optional[str] = ...) -> None: ...
+
 class SubmitTransactionsResponse(_message.Message):
     __slots__ = ("outcomes", "currencies")
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
@@ -209,7 +291,7 @@ class SubmitTransactionsResponse(_message.Message):
     def __init__(self, outcomes: _Optional[_Iterable[_Union[TransactionOutcome, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransactionOutcome(_message.Message):
-    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts")
+    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts", "exceeded")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -220,6 +302,7 @@ class TransactionOutcome(_message.Message):
     DIFFERS_FIELD_NUMBER: _ClassVar[int]
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
     status: _bank_pb2.TransferStatus
     reason: str
     index: int
@@ -230,7 +313,8 @@ class TransactionOutcome(_message.Message):
     differs: _containers.RepeatedScalarFieldContainer[str]
     repeated: bool
     amounts: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ...) -> None: ...
+    exceeded: _bank_pb2.VelocityUse
+    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ...) -> None: ...
 
 class GetTransactionRequest(_message.Message):
     __slots__ = ("tx_id", "read")
@@ -249,6 +333,82 @@ class GetTransactionResponse(_message.Message):
     index: int
     age_ms: int
     def __init__(self, rows: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
+class Hold(_message.Message):
+    __slots__ = ("id", "source", "target", "state", "amount", "held", "captured", "released", "expired", "created_ns", "expires_ns", "currency", "exponent", "caller")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    CAPTURED_FIELD_NUMBER: _ClassVar[int]
+    RELEASED_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    CREATED_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_NS_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    EXPONENT_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    source: str
+    target: str
+    state: str
+    amount: int
+    held: int
+    captured: int
+    released: int
+    expired: int
+    created_ns: int
+    expires_ns: int
+    currency: str
+    exponent: int
+    caller: str
+    def __init__(self, id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., state: _Optional[str] = ..., amount: _Optional[int] = ..., held: _Optional[int] = ..., captured: _Optional[int] = ..., released: _Optional[int] = ..., expired: _Optional[int] = ..., created_ns: _Optional[int] = ..., expires_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., caller: _Optional[str] = ...) -> None: ...
+
+class GetHoldRequest(_message.Message):
+    __slots__ = ("hold", "read")
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    hold: str
+    read: _bank_pb2.ReadOptions
+    def __init__(self, hold: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class GetHoldResponse(_message.Message):
+    __slots__ = ("hold", "rows", "index", "age_ms")
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    hold: Hold
+    rows: _containers.RepeatedCompositeFieldContainer[Transfer]
+    index: int
+    age_ms: int
+    def __init__(self, hold: _Optional[_Union[Hold, _Mapping]] = ..., rows: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
+class ListHoldsRequest(_message.Message):
+    __slots__ = ("account", "after", "limit", "read")
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    account: _bank_pb2.AccountId
+    after: str
+    limit: int
+    read: _bank_pb2.ReadOptions
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class ListHoldsResponse(_message.Message):
+    __slots__ = ("holds", "next_after", "index", "age_ms")
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    holds: _containers.RepeatedCompositeFieldContainer[Hold]
+    next_after: str
+    index: int
+    age_ms: int
+    def __init__(self, holds: _Optional[_Iterable[_Union[Hold, _Mapping]]] = ..., next_after: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class Currency(_message.Message):
     __slots__ = ("code", "exponent", "is_default")
@@ -276,8 +436,34 @@ class ListCurrenciesResponse(_message.Message):
     age_ms: int
     def __init__(self, currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
+class ClosedPeriod(_message.Message):
+    __slots__ = ("last_day", "index", "time_ns")
+    LAST_DAY_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    last_day: str
+    index: int
+    time_ns: int
+    def __init__(self, last_day: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ...) -> None: ...
+
+class ListClosedPeriodsRequest(_message.Message):
+    __slots__ = ("read",)
+    READ_FIELD_NUMBER: _ClassVar[int]
+    read: _bank_pb2.ReadOptions
+    def __init__(self, read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class ListClosedPeriodsResponse(_message.Message):
+    __slots__ = ("periods", "index", "age_ms")
+    PERIODS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    periods: _containers.RepeatedCompositeFieldContainer[ClosedPeriod]
+    index: int
+    age_ms: int
+    def __init__(self, periods: _Optional[_Iterable[_Union[ClosedPeriod, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
 class SumBalancesRequest(_message.Message):
-    __slots__ = ("prefix", "labels", "system", "read")
+    __slots__ = ("prefix", "labels", "system", "read", "at_index", "at_ns")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -289,29 +475,43 @@ class SumBalancesRequest(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    AT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    AT_NS_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     labels: _containers.ScalarMap[str, str]
     system: bool
     read: _bank_pb2.ReadOptions
-    def __init__(self, prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+    at_index: int
+    at_ns: int
+    def __init__(self, prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., at_ns: _Optional[int] = ...) -> None: ...
 
 class SumBalancesResponse(_message.Message):
-    __slots__ = ("sums", "index")
+    __slots__ = ("sums", "index", "provisional", "at_ns")
     SUMS_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
+    AT_NS_FIELD_NUMBER: _ClassVar[int]
     sums: _containers.RepeatedCompositeFieldContainer[BalanceSum]
     index: int
-    def __init__(self, sums: _Optional[_Iterable[_Union[BalanceSum, _Mapping]]] = ..., index: _Optional[int] = ...) -> None: ...
+    provisional: bool
+    at_ns: int
+    def __init__(self, sums: _Optional[_Iterable[_Union[BalanceSum, _Mapping]]] = ..., index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ...) -> None: ...
 
 class BalanceSum(_message.Message):
-    __slots__ = ("currency", "balance", "accounts")
+    __slots__ = ("currency", "balance", "accounts", "held", "incoming", "positive")
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    INCOMING_FIELD_NUMBER: _ClassVar[int]
+    POSITIVE_FIELD_NUMBER: _ClassVar[int]
     currency: Currency
     balance: str
     accounts: int
-    def __init__(self, currency: _Optional[_Union[Currency, _Mapping]] = ..., balance: _Optional[str] = ..., accounts: _Optional[int] = ...) -> None: ...
+    held: str
+    incoming: str
+    positive: str
+    def __init__(self, currency: _Optional[_Union[Currency, _Mapping]] = ..., balance: _Optional[str] = ..., accounts: _Optional[int] = ..., held: _Optional[str] = ..., incoming: _Optional[str] = ..., positive: _Optional[str] = ...) -> None: ...
 
 class DryRunRequest(_message.Message):
     __slots__ = ("calls", "read", "at_index", "keep", "carried")
@@ -384,7 +584,7 @@ class GetAccountRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns", "currency", "exponent", "floor", "ceiling", "state", "labels", "updated_index")
+    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns", "currency", "exponent", "floor", "ceiling", "state", "labels", "updated_index", "velocity", "held", "incoming", "available")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -404,6 +604,10 @@ class Account(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    VELOCITY_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    INCOMING_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     balance: int
     initial_balance: int
@@ -416,7 +620,11 @@ class Account(_message.Message):
     state: str
     labels: _containers.ScalarMap[str, str]
     updated_index: int
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., updated_index: _Optional[int] = ...) -> None: ...
+    velocity: _containers.RepeatedCompositeFieldContainer[_bank_pb2.VelocityUse]
+    held: int
+    incoming: int
+    available: int
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., updated_index: _Optional[int] = ..., velocity: _Optional[_Iterable[_Union[_bank_pb2.VelocityUse, _Mapping]]] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., available: _Optional[int] = ...) -> None: ...
 
 class GetAccountResponse(_message.Message):
     __slots__ = ("account", "index", "age_ms")
@@ -429,7 +637,7 @@ class GetAccountResponse(_message.Message):
     def __init__(self, account: _Optional[_Union[Account, _Mapping]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ListAccountsRequest(_message.Message):
-    __slots__ = ("after", "limit", "system", "read", "at_index", "prefix", "labels")
+    __slots__ = ("after", "limit", "system", "read", "at_index", "prefix", "labels", "at_ns")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -444,6 +652,7 @@ class ListAccountsRequest(_message.Message):
     AT_INDEX_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
+    AT_NS_FIELD_NUMBER: _ClassVar[int]
     after: str
     limit: int
     system: bool
@@ -451,24 +660,31 @@ class ListAccountsRequest(_message.Message):
     at_index: int
     prefix: str
     labels: _containers.ScalarMap[str, str]
-    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    at_ns: int
+    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., at_ns: _Optional[int] = ...) -> None: ...
 
 class ListAccountsResponse(_message.Message):
-    __slots__ = ("accounts", "more", "index", "age_ms", "next_after")
+    __slots__ = ("accounts", "more", "index", "age_ms", "next_after", "holds_index", "provisional", "at_ns")
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
     NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
+    AT_NS_FIELD_NUMBER: _ClassVar[int]
     accounts: _containers.RepeatedCompositeFieldContainer[Account]
     more: bool
     index: int
     age_ms: int
     next_after: str
-    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ...) -> None: ...
+    holds_index: int
+    provisional: bool
+    at_ns: int
+    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ..., holds_index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
-    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max")
+    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     SINCE_NS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_NS_FIELD_NUMBER: _ClassVar[int]
@@ -485,6 +701,7 @@ class ListTransfersRequest(_message.Message):
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     VALUE_DATE_MIN_FIELD_NUMBER: _ClassVar[int]
     VALUE_DATE_MAX_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     since_ns: int
     until_ns: int
@@ -501,7 +718,8 @@ class ListTransfersRequest(_message.Message):
     reference: str
     value_date_min: str
     value_date_max: str
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ...) -> None: ...
+    caller: str
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ..., caller: _Optional[str] = ...) -> None: ...
 
 class ListTransfersResponse(_message.Message):
     __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance")
@@ -518,7 +736,7 @@ class ListTransfersResponse(_message.Message):
     def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ...) -> None: ...
 
 class Transfer(_message.Message):
-    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default")
+    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -570,6 +788,16 @@ class Transfer(_message.Message):
     AVAILABLE_MIN_FIELD_NUMBER: _ClassVar[int]
     AVAILABLE_MAX_FIELD_NUMBER: _ClassVar[int]
     IS_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    RELEASED_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
+    KEEP_OPEN_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    NEVER_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    VELOCITY_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    LAST_DAY_FIELD_NUMBER: _ClassVar[int]
     client_tx_id: str
     source: str
     target: str
@@ -607,7 +835,17 @@ class Transfer(_message.Message):
     available_min: int
     available_max: int
     is_default: bool
-    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ...) -> None: ...
+    hold: str
+    held: int
+    released: int
+    rest: bool
+    keep_open: bool
+    expires_in_ms: int
+    never_expires: bool
+    velocity: VelocityLimits
+    exceeded: _bank_pb2.VelocityUse
+    last_day: str
+    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
     __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")

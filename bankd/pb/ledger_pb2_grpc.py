@@ -89,6 +89,21 @@ class LedgerServiceStub(object):
                 request_serializer=bankd_dot_pb_dot_ledger__pb2.DryRunRequest.SerializeToString,
                 response_deserializer=bankd_dot_pb_dot_ledger__pb2.DryRunResponse.FromString,
                 _registered_method=True)
+        self.GetHold = channel.unary_unary(
+                '/bank.v1.LedgerService/GetHold',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.GetHoldRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.GetHoldResponse.FromString,
+                _registered_method=True)
+        self.ListHolds = channel.unary_unary(
+                '/bank.v1.LedgerService/ListHolds',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.ListHoldsRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.ListHoldsResponse.FromString,
+                _registered_method=True)
+        self.ListClosedPeriods = channel.unary_unary(
+                '/bank.v1.LedgerService/ListClosedPeriods',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.FromString,
+                _registered_method=True)
 
 
 class LedgerServiceServicer(object):
@@ -174,6 +189,27 @@ class LedgerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetHold(self, request, context):
+        """One hold, open or ended, with its rows. NOT_FOUND means: no leg of the kind "hold" has this id as of now.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListHolds(self, request, context):
+        """The holds that have not ended, in byte order of their ids, by page.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListClosedPeriods(self, request, context):
+        """The periods that legs of the kind "close_period" have closed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LedgerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -231,6 +267,21 @@ def add_LedgerServiceServicer_to_server(servicer, server):
                     servicer.DryRun,
                     request_deserializer=bankd_dot_pb_dot_ledger__pb2.DryRunRequest.FromString,
                     response_serializer=bankd_dot_pb_dot_ledger__pb2.DryRunResponse.SerializeToString,
+            ),
+            'GetHold': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetHold,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.GetHoldRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.GetHoldResponse.SerializeToString,
+            ),
+            'ListHolds': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListHolds,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.ListHoldsRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.ListHoldsResponse.SerializeToString,
+            ),
+            'ListClosedPeriods': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListClosedPeriods,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -530,6 +581,87 @@ class LedgerService(object):
             '/bank.v1.LedgerService/DryRun',
             bankd_dot_pb_dot_ledger__pb2.DryRunRequest.SerializeToString,
             bankd_dot_pb_dot_ledger__pb2.DryRunResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetHold(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/GetHold',
+            bankd_dot_pb_dot_ledger__pb2.GetHoldRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.GetHoldResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListHolds(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/ListHolds',
+            bankd_dot_pb_dot_ledger__pb2.ListHoldsRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.ListHoldsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListClosedPeriods(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/ListClosedPeriods',
+            bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -19,21 +19,23 @@ class SealedBlocks(_message.Message):
     def __init__(self, blocks: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Block(_message.Message):
-    __slots__ = ("head", "accounts", "requests", "entries", "transfers")
+    __slots__ = ("head", "accounts", "requests", "entries", "transfers", "holds")
     HEAD_FIELD_NUMBER: _ClassVar[int]
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     TRANSFERS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
     head: Head
     accounts: Accounts
     requests: Requests
     entries: Entries
     transfers: Transfers
-    def __init__(self, head: _Optional[_Union[Head, _Mapping]] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ..., requests: _Optional[_Union[Requests, _Mapping]] = ..., entries: _Optional[_Union[Entries, _Mapping]] = ..., transfers: _Optional[_Union[Transfers, _Mapping]] = ...) -> None: ...
+    holds: Holds
+    def __init__(self, head: _Optional[_Union[Head, _Mapping]] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ..., requests: _Optional[_Union[Requests, _Mapping]] = ..., entries: _Optional[_Union[Entries, _Mapping]] = ..., transfers: _Optional[_Union[Transfers, _Mapping]] = ..., holds: _Optional[_Union[Holds, _Mapping]] = ...) -> None: ...
 
 class Head(_message.Message):
-    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers", "currencies", "other_rows")
+    __slots__ = ("version", "applied_index", "last_time_ns", "digest", "opening_balance", "accounts", "requests", "entries", "transfers", "currencies", "other_rows", "holds", "holds_placed", "closings")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     LAST_TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +47,9 @@ class Head(_message.Message):
     TRANSFERS_FIELD_NUMBER: _ClassVar[int]
     CURRENCIES_FIELD_NUMBER: _ClassVar[int]
     OTHER_ROWS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_PLACED_FIELD_NUMBER: _ClassVar[int]
+    CLOSINGS_FIELD_NUMBER: _ClassVar[int]
     version: int
     applied_index: int
     last_time_ns: int
@@ -56,7 +61,20 @@ class Head(_message.Message):
     transfers: int
     currencies: _containers.RepeatedCompositeFieldContainer[Currency]
     other_rows: int
-    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ..., other_rows: _Optional[int] = ...) -> None: ...
+    holds: int
+    holds_placed: int
+    closings: _containers.RepeatedCompositeFieldContainer[Closing]
+    def __init__(self, version: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_time_ns: _Optional[int] = ..., digest: _Optional[bytes] = ..., opening_balance: _Optional[int] = ..., accounts: _Optional[int] = ..., requests: _Optional[int] = ..., entries: _Optional[int] = ..., transfers: _Optional[int] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ..., other_rows: _Optional[int] = ..., holds: _Optional[int] = ..., holds_placed: _Optional[int] = ..., closings: _Optional[_Iterable[_Union[Closing, _Mapping]]] = ...) -> None: ...
+
+class Closing(_message.Message):
+    __slots__ = ("last_day", "index", "time_ns")
+    LAST_DAY_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    last_day: str
+    index: int
+    time_ns: int
+    def __init__(self, last_day: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ...) -> None: ...
 
 class Currency(_message.Message):
     __slots__ = ("code", "exponent", "is_default")
@@ -69,20 +87,22 @@ class Currency(_message.Message):
     def __init__(self, code: _Optional[str] = ..., exponent: _Optional[int] = ..., is_default: bool = ...) -> None: ...
 
 class Accounts(_message.Message):
-    __slots__ = ("ids", "balances", "initial_balances", "created_index_steps", "created_time_steps", "settings")
+    __slots__ = ("ids", "balances", "initial_balances", "created_index_steps", "created_time_steps", "settings", "velocity")
     IDS_FIELD_NUMBER: _ClassVar[int]
     BALANCES_FIELD_NUMBER: _ClassVar[int]
     INITIAL_BALANCES_FIELD_NUMBER: _ClassVar[int]
     CREATED_INDEX_STEPS_FIELD_NUMBER: _ClassVar[int]
     CREATED_TIME_STEPS_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    VELOCITY_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[str]
     balances: _containers.RepeatedScalarFieldContainer[int]
     initial_balances: _containers.RepeatedScalarFieldContainer[int]
     created_index_steps: _containers.RepeatedScalarFieldContainer[int]
     created_time_steps: _containers.RepeatedScalarFieldContainer[int]
     settings: Settings
-    def __init__(self, ids: _Optional[_Iterable[str]] = ..., balances: _Optional[_Iterable[int]] = ..., initial_balances: _Optional[_Iterable[int]] = ..., created_index_steps: _Optional[_Iterable[int]] = ..., created_time_steps: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ...) -> None: ...
+    velocity: Velocity
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., balances: _Optional[_Iterable[int]] = ..., initial_balances: _Optional[_Iterable[int]] = ..., created_index_steps: _Optional[_Iterable[int]] = ..., created_time_steps: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., velocity: _Optional[_Union[Velocity, _Mapping]] = ...) -> None: ...
 
 class Settings(_message.Message):
     __slots__ = ("currencies", "floors", "ceilings", "states", "labels", "updated_indexes")
@@ -99,6 +119,22 @@ class Settings(_message.Message):
     labels: Texts
     updated_indexes: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, currencies: _Optional[_Iterable[int]] = ..., floors: _Optional[_Iterable[int]] = ..., ceilings: _Optional[_Iterable[int]] = ..., states: _Optional[_Union[Texts, _Mapping]] = ..., labels: _Optional[_Union[Texts, _Mapping]] = ..., updated_indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Velocity(_message.Message):
+    __slots__ = ("rows", "limits", "amounts", "payments", "resets_ns", "first_holds")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+    PAYMENTS_FIELD_NUMBER: _ClassVar[int]
+    RESETS_NS_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    rows: _containers.RepeatedScalarFieldContainer[int]
+    limits: Texts
+    amounts: _containers.RepeatedScalarFieldContainer[int]
+    payments: _containers.RepeatedScalarFieldContainer[int]
+    resets_ns: _containers.RepeatedScalarFieldContainer[int]
+    first_holds: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, rows: _Optional[_Iterable[int]] = ..., limits: _Optional[_Union[Texts, _Mapping]] = ..., amounts: _Optional[_Iterable[int]] = ..., payments: _Optional[_Iterable[int]] = ..., resets_ns: _Optional[_Iterable[int]] = ..., first_holds: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Texts(_message.Message):
     __slots__ = ("distinct", "places")
@@ -165,6 +201,36 @@ class Transfers(_message.Message):
     reverses: _containers.RepeatedScalarFieldContainer[str]
     columns: _containers.RepeatedCompositeFieldContainer[Column]
     def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., statuses: _Optional[bytes] = ..., available: _Optional[_Iterable[int]] = ..., unknown_sources: _Optional[_Iterable[str]] = ..., unknown_targets: _Optional[_Iterable[str]] = ..., memo_rows: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., reference_rows: _Optional[_Iterable[int]] = ..., references: _Optional[_Iterable[str]] = ..., reversal_rows: _Optional[_Iterable[int]] = ..., reverses: _Optional[_Iterable[str]] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ...) -> None: ...
+
+class Holds(_message.Message):
+    __slots__ = ("ids", "callers", "expires_ns", "numbers", "sources", "targets", "amounts", "held", "captured", "created_ns", "parts", "counts_out", "counts_in")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    CALLERS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_NS_FIELD_NUMBER: _ClassVar[int]
+    NUMBERS_FIELD_NUMBER: _ClassVar[int]
+    SOURCES_FIELD_NUMBER: _ClassVar[int]
+    TARGETS_FIELD_NUMBER: _ClassVar[int]
+    AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    CAPTURED_FIELD_NUMBER: _ClassVar[int]
+    CREATED_NS_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_OUT_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_IN_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    callers: Texts
+    expires_ns: _containers.RepeatedScalarFieldContainer[int]
+    numbers: _containers.RepeatedScalarFieldContainer[int]
+    sources: _containers.RepeatedScalarFieldContainer[int]
+    targets: _containers.RepeatedScalarFieldContainer[int]
+    amounts: _containers.RepeatedScalarFieldContainer[int]
+    held: _containers.RepeatedScalarFieldContainer[int]
+    captured: _containers.RepeatedScalarFieldContainer[int]
+    created_ns: _containers.RepeatedScalarFieldContainer[int]
+    parts: _containers.RepeatedScalarFieldContainer[int]
+    counts_out: _containers.RepeatedScalarFieldContainer[bool]
+    counts_in: _containers.RepeatedScalarFieldContainer[bool]
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., callers: _Optional[_Union[Texts, _Mapping]] = ..., expires_ns: _Optional[_Iterable[int]] = ..., numbers: _Optional[_Iterable[int]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., held: _Optional[_Iterable[int]] = ..., captured: _Optional[_Iterable[int]] = ..., created_ns: _Optional[_Iterable[int]] = ..., parts: _Optional[_Iterable[int]] = ..., counts_out: _Optional[_Iterable[bool]] = ..., counts_in: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class Column(_message.Message):
     __slots__ = ("number", "rows", "numbers", "texts")
