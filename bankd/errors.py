@@ -5,16 +5,17 @@ the world is an exception from this module, and a bug of ours is an assert.
 
 Clients raise `BankError`. It has the same fields over gRPC and over the framed protocol: a gRPC code, a reason
 in UPPER_SNAKE_CASE, a message for people, whether the same request may be sent again, and metadata with the ids
-concerned. A `NodeError` ends a node process with one line and an exit code.
+concerned. A `NodeError` ends a node process with one line and an exit code (node_errors.py).
 """
 
 from collections.abc import Mapping
 from enum import IntEnum, unique
-from typing import ClassVar
 
 import attrs
 
+from bankd.core.velocity import Limit, LimitUse
 from bankd.json_result import Json, json_result
+from bankd.node_errors import *  # noqa: F403 - this module offers all errors
 
 
 @unique
@@ -74,7 +75,11 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
 
 @json_result
 class BankError(Exception):
-    """A call failed. Raised by the clients; `code` and `reason` are for programs."""
+    """A call of a client failed. The message is for people.
+
+    Programs use the class, the gRPC `code`, and the `reason`, such as "INSUFFICIENT_FUNDS". `retryable` says whether
+    the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as text.
+    """
 
     __reduce__ = _reduce
 
@@ -99,7 +104,7 @@ class BankError(Exception):
         return self.refusal.metadata
 
     def to_dict(self) -> Json:
-        """Ready for JSON, in the shape of `bankctl -o json`."""
+        """Return the error ready for JSON, in the shape of `bankctl -o json`."""
         return {
             "code": self.code.name,
             "reason": self.reason,
@@ -110,11 +115,15 @@ class BankError(Exception):
 
 
 class InvalidArgument(BankError):
-    """The request is wrong whatever the ledger holds. Never retried; its id stays unused."""
+    """The request is wrong whatever the ledger holds. The client does not retry it, and its id stays unused."""
 
 
 class AccountNotFound(BankError):
     """A read named an account that does not exist as of its index."""
+
+
+class HoldNotFound(AccountNotFound):
+    """No hold has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFound`."""
 
 
 class AccountExists(BankError):
@@ -139,11 +148,15 @@ class TransferRefused(BankError):
 
 
 class InsufficientFunds(TransferRefused):
-    """The source held `available` above its floor; `needed` was asked for (both in minor units)."""
+    """The source had `available` above its floor; `needed` was asked for (both in minor units).
+
+    Money that open holds have reserved is part of the balance, but is not available. A tenant gets no figure of
+    another's account: then `metadata` has no "available", and `available` is 0.
+    """
 
     @property
     def available(self) -> int:
-        return int(self.metadata["available"])
+        return int(self.metadata.get("available", 0))
 
     @property
     def needed(self) -> int:
@@ -171,11 +184,14 @@ class AccountFrozen(LimitExceeded):
 
 
 class CeilingExceeded(LimitExceeded):
-    """The target had `room` below its ceiling; `needed` was asked for (both in minor units)."""
+    """The target had `room` below its ceiling; `needed` was asked for (both in minor units).
+
+    A tenant gets no figure of another's account: then `metadata` has no "available", and `room` is 0.
+    """
 
     @property
     def room(self) -> int:
-        return int(self.metadata["available"])
+        return int(self.metadata.get("available", 0))
 
     @property
     def needed(self) -> int:
@@ -199,7 +215,7 @@ class AccountTaken(LimitExceeded, AccountExists):
 
 
 class AccountNotEmpty(LimitExceeded):
-    """An account was to be closed, and its balance is not 0."""
+    """An account was to be closed, and its balance is not 0, or a hold from or to it has not ended."""
 
 
 class TooManyLabels(LimitExceeded):
@@ -216,6 +232,61 @@ class CurrencyExists(LimitExceeded):
 
 class TooManyCurrencies(LimitExceeded):
     """The bank has 1,000 currencies, which is the limit."""
+
+
+class HoldNotOpen(LimitExceeded):
+    """The `hold` has ended, is due, was never placed, or has other accounts. `get_hold` says which."""
+
+    @property
+    def hold(self) -> str:
+        return self.metadata["hold"]
+
+
+class HoldExceeded(LimitExceeded):
+    """The hold had only `held` left; `needed` was asked for (both in minor units). It is still open."""
+
+    @property
+    def held(self) -> int:
+        return int(self.metadata["available"])
+
+    @property
+    def needed(self) -> int:
+        return int(self.metadata["needed"])
+
+
+class TooManyHolds(LimitExceeded):
+    """The bank has 1,000,000 open holds, or it has 900,000 and this caller has 1,000 or more of them."""
+
+
+class TooManyHoldParts(LimitExceeded):
+    """100 captures and releases have left this hold open, which is the limit. The next one must end it."""
+
+
+class PeriodClosed(LimitExceeded):
+    """The value date is in a period that is closed. Send it with a later value date, under a new id."""
+
+
+class PeriodNotOver(LimitExceeded):
+    """The day that was to be closed had not ended in every time zone. It has at noon of the next day, in UTC."""
+
+
+class VelocityExceeded(LimitExceeded):
+    """A velocity limit of `account` refused. `exceeded` has the limit, what was used of it, and when it resets.
+
+    A tenant gets neither for another's account: then `account` is empty, and `exceeded` is None.
+    """
+
+    @property
+    def account(self) -> str:
+        return self.metadata.get("account", "")
+
+    @property
+    def exceeded(self) -> LimitUse | None:
+        if "period" not in (told := self.metadata):
+            return None
+        amount, count = [int(told[name]) if name in told else None for name in ("limit_amount", "limit_count")]
+        limit = Limit(told["direction"], told["period"], amount, count, int(told["utc_offset_minutes"]))
+        return LimitUse(limit, int(told["used_amount"]), int(told["used_count"]), int(told["resets_ns"]))
 
 
 class InvalidReversal(TransferRefused):
@@ -240,11 +311,11 @@ class SnapshotNotFound(BankError):
 
 
 class Unavailable(BankError):
-    """No node could serve the call, and it took no effect. Safe to send again."""
+    """No node could serve the call, and it took no effect. It is safe to send it again."""
 
 
 class Overloaded(BankError):
-    """The node had no room for the call, and did not log it. Safe to send again, after `refusal.retry_after_ms`."""
+    """The node had no room for the call, and did not log it. Send it again after `refusal.retry_after_ms`."""
 
 
 class DeadlineExceeded(BankError):
@@ -264,7 +335,7 @@ class OutcomeUnknown(BankError):
 
 
 class NotAllowed(BankError):
-    """Not authenticated, or not allowed. Nothing else is revealed."""
+    """The caller is not authenticated, or may not make this call. The error reveals nothing about accounts or ids."""
 
 
 class ProtocolError(Exception):
@@ -289,170 +360,3 @@ class TlsFailed(ConnectionError):
 
     The message names the cause. Raised by tls/, caught where every broken connection is.
     """
-
-
-@unique
-class Exit(IntEnum):
-    """Process exit codes, shared by bankd and bankctl."""
-
-    OK = 0
-    REFUSED = 1
-    USAGE = 2
-    NOT_FOUND = 3
-    NOT_ALLOWED = 4
-    UNAVAILABLE = 5
-    OUTCOME_UNKNOWN = 6
-    ID_CONFLICT = 7
-    UNHEALTHY = 8
-    INTERNAL = 10
-    INTERRUPTED = 130
-
-
-class NodeError(Exception):
-    """Ends a node with one line. Raised at the start or by the disk, caught in cli.py alone.
-
-    `reason` is UPPER_SNAKE_CASE; the message says what happened and what to do next.
-    """
-
-    reason: ClassVar[str] = "NODE_FAILED"
-    exit_code: ClassVar[Exit] = Exit.UNHEALTHY
-    __reduce__ = _reduce
-
-
-class ConfigInvalid(NodeError):
-    """The configuration cannot be used. `faults` lists every fault found, one line each."""
-
-    reason = "CONFIG_INVALID"
-
-    def __init__(self, faults: list[str]) -> None:
-        super().__init__("\n".join(faults))
-        self.faults = faults
-
-
-class FileUnusable(NodeError):
-    """A file named on the command line cannot be read or written."""
-
-    reason = "FILE_UNUSABLE"
-    exit_code: ClassVar[Exit] = Exit.USAGE
-
-
-class CertificateUnusable(NodeError):
-    """A file with a certificate, a key or a CA is unreadable, does not match the others, or is another node's."""
-
-    reason = "CERTIFICATE_UNUSABLE"
-
-
-class AddressUnusable(NodeError):
-    """Another process uses the listening address, or this machine does not have it."""
-
-    reason = "ADDRESS_UNUSABLE"
-    exit_code = Exit.UNAVAILABLE
-
-
-class DataDirLocked(NodeError):
-    """Another process holds the data directory."""
-
-    reason = "DATA_DIR_LOCKED"
-
-
-class DataDirForeign(NodeError):
-    """A data directory, or a snapshot, belongs to another node or cluster, or to a newer format."""
-
-    reason = "DATA_DIR_FOREIGN"
-
-
-class DataDirUnusable(NodeError):
-    """The data directory cannot be created, read or written (permissions, not a directory, read-only)."""
-
-    reason = "DATA_DIR_UNUSABLE"
-
-
-class LogDamaged(NodeError):
-    """The log has damage that no unfinished write explains. It is left unchanged."""
-
-    reason = "LOG_DAMAGED"
-
-
-class MustRefill(NodeError):
-    """A running node found that it lost acknowledged entries, or that its state is wrong.
-
-    Raised by the driver of the replica, caught where the node was started: the node restarts as refilling.
-    """
-
-    reason = "MUST_REFILL"
-
-    def __init__(self, message: str, *, state_is_void: bool, copied: bool = False, began_anew: bool = False) -> None:
-        """`copied`: the data directory is an older copy, so that its term and vote may be old, too.
-
-        `began_anew`: it was made after the cluster began, so nothing in it is worth keeping.
-        """
-        super().__init__(message)
-        self.state_is_void = state_is_void
-        self.copied = copied
-        self.began_anew = began_anew
-
-
-class MustRestart(NodeError):
-    """A running node made a newer state durable, and has too little memory to hold both.
-
-    It restarts within its process, with that state.
-    """
-
-    reason = "MUST_RESTART"
-
-
-class MustJoin(NodeError):
-    """A node that joins a running cluster has no data directory yet, so it does not know the cluster's id.
-
-    Raised before anything is made, caught where the node was started: it asks the seeds for the id, and starts again.
-    """
-
-    reason = "MUST_JOIN"
-
-
-class JoinRefused(NodeError):
-    """A seed refused this node: it belongs to another cluster, or its name is taken, which may be temporary."""
-
-    reason = "JOIN_REFUSED"
-
-
-class NodeRemoved(NodeError):
-    """The cluster has removed this node. `teller` is the node that reported it."""
-
-    reason = "REMOVED"
-
-    def __init__(self, teller: str, index: str) -> None:
-        super().__init__(
-            f"this node was removed from the cluster at log index {index}, says {teller} (to add it again, "
-            "start it with an empty data directory and cluster.join, then run bankctl cluster add-node)"
-        )
-
-
-class UnknownEntryVersion(NodeError):
-    """A committed entry is newer than this program understands; it must not be skipped (K14)."""
-
-    reason = "ENTRY_VERSION_UNKNOWN"
-
-
-class OutOfMemory(NodeError):
-    """The system gave this process no more memory."""
-
-    reason = "OUT_OF_MEMORY"
-
-    def __init__(self) -> None:
-        super().__init__(
-            "the system gave this process no more memory (give it more: "
-            "raise the limit of its container, of its systemd unit, or of ulimit; then start it again)"
-        )
-
-
-class DiskFailed(NodeError):
-    """A write or fsync failed. The content of the disk is unknown, so the process must end and never retry."""
-
-    reason = "DISK_FAILED"
-
-
-class DiskFull(DiskFailed):
-    """The disk ran full in the middle of a write. Nothing of that write was acknowledged."""
-
-    reason = "DISK_FULL"

@@ -123,6 +123,18 @@ class CurrencySum:
 
 @json_result
 @attrs.frozen
+class HoldsStatus:
+    """The holds of the bank, as of a node's applied index."""
+
+    open: int  # those that have not ended
+    open_max: int  # the limit for them (K42)
+    overdue: int  # of these: past their expiry time, by the node's checked clock or the log's time, whichever is later
+    overdue_ms: int  # how long ago the first of those was due
+    placed: int  # ever
+
+
+@json_result
+@attrs.frozen
 class NodeStatus:
     cluster: str
     cluster_id: ClusterId
@@ -135,7 +147,7 @@ class NodeStatus:
     last_index: LogIndex
     commit_index: LogIndex
     applied_index: LogIndex
-    digest: bytes  # 16 bytes, of the state at applied_index
+    digest: bytes  # 16 bytes, of the state at applied_index; empty for a tenant, who gets no figures of the bank
     imbalance: int  # sum of all balances: 0, or something is very wrong
     accounts: int
     transfers: int
@@ -168,6 +180,7 @@ class NodeStatus:
     clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
     # For each currency that an account has. None: no currency has a code, or the node is of an earlier version.
     sums: tuple[CurrencySum, ...] | None = None
+    holds: HoldsStatus | None = None  # None: no hold was ever placed, or the node is of an earlier version
 
 
 @json_result

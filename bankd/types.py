@@ -37,8 +37,10 @@ BALANCE_MAX: Final = 2**63 - 1
 BALANCE_MIN: Final = -(2**63)
 NO_FLOOR: Final = BALANCE_MIN  # the floor of an external account, through which money enters and leaves the bank
 NO_CEILING: Final = BALANCE_MAX
+TIME_NS_MAX: Final = 2**64 - 1  # in the year 2554
 
 ID_BYTES_MAX: Final = 128  # K5
+ID_PREFIX_BYTES_MAX: Final = 64  # half of an id; the rest holds a UUID or a digest, and the number of a leg
 MEMO_BYTES_MAX: Final = 256  # K19
 REFERENCE_BYTES_MAX: Final = 128  # K19
 REVERSALS_MAX: Final = 100  # K20: of one transfer
@@ -55,6 +57,14 @@ LABELS_BYTES_MAX: Final = 512  # K32: of all their keys and values
 CURRENCIES_MAX: Final = 1000  # K27: of a bank, its default currency included
 CURRENCY_BYTES_MAX: Final = 12  # K27: of a code
 EXPONENT_MAX: Final = 9  # K27: with more decimals, 64 bits would hold less than a billion units
+HOLDS_MAX: Final = 1_000_000  # K42: open holds of a bank, which all nodes keep in memory
+HOLDS_RESERVED: Final = 100_000  # K42: the last places, which are for callers with few open holds
+CALLER_HOLDS_FEW: Final = 1_000  # K42: a caller with so many has no share in them
+HOLD_PARTS_MAX: Final = 100  # K39: captures and releases of one hold that leave it open
+EXPIRES_IN_MS_DEFAULT: Final = 7 * 86_400_000  # K40: about as long as a card authorisation lasts
+EXPIRES_IN_MS_MAX: Final = 3_660 * 86_400_000  # K40: ten years; a longer hold is one that never expires
+EXPIRIES_MAX: Final = 1_000  # K40: of one log entry. A part of the format: all nodes must expire the same holds
+VELOCITY_LIMITS_MAX: Final = 4  # K43: of an account
 
 OPENING_ACCOUNT: Final = AccountId("@opening")  # K7: pays every opening balance, may go negative
 
@@ -63,7 +73,7 @@ OPENING_ACCOUNT: Final = AccountId("@opening")  # K7: pays every opening balance
 class TransferStatus(IntEnum):
     """The recorded outcome of a transfer; the numbers are those of bank.v1 and are never reused."""
 
-    UNKNOWN = 0  # never sent
+    UNKNOWN = 0  # a client has no recorded outcome, and the money may have moved; a node never sends this
     COMMITTED_OK = 1
     COMMITTED_INSUFFICIENT_FUNDS = 2
     COMMITTED_INVALID_ACCOUNT = 3
@@ -91,11 +101,18 @@ class Reason(IntEnum):
     OTHER_LEG_REFUSED = 10
     CHECK_FAILED = 11
     ACCOUNT_EXISTS = 12
-    ACCOUNT_NOT_EMPTY = 13  # so it cannot be closed
+    ACCOUNT_NOT_EMPTY = 13  # it has money or an open hold, so it cannot be closed
     TOO_MANY_LABELS = 14
     UNKNOWN_CURRENCY = 15
     CURRENCY_EXISTS = 16  # with another exponent, or the default currency has another code
     TOO_MANY_CURRENCIES = 17
+    HOLD_NOT_OPEN = 18  # it has ended, is due, was never placed, or has other accounts
+    HOLD_EXCEEDED = 19  # it has less than the amount
+    TOO_MANY_HOLDS = 20
+    TOO_MANY_HOLD_PARTS = 21
+    VELOCITY_EXCEEDED = 22
+    PERIOD_CLOSED = 23  # its value date is in a closed period
+    PERIOD_NOT_OVER = 24  # the day that was to be closed has not ended in every time zone
 
     @property
     def status(self) -> TransferStatus:
@@ -120,9 +137,30 @@ class LegKind(StrEnum):
     UPDATE = "update"
     CHECK = "check"
     CURRENCY = "currency"
-    # Only rows have these two kinds.
+    HOLD = "hold"
+    CAPTURE = "capture"
+    RELEASE = "release"
+    CLOSE_PERIOD = "close_period"
+    # Only rows have these three kinds.
+    EXPIRE = "expire"  # the ledger has ended a hold that was due. It is the only row without an id
     TRANSACTION = "transaction"  # the header: it has the id of a transaction of several legs, and comes before them
     EMPTY = "empty"  # a transfer with `up_to` that found nothing to move
+
+
+PAYMENT_KINDS: Final = (LegKind.TRANSFER, LegKind.CAPTURE)  # they move money, and lists show them by default (K35)
+
+
+@unique
+class HoldState(StrEnum):
+    """Whether a hold is open, or how it ended (K41)."""
+
+    OPEN = "open"
+    DUE = "due"  # its time has come, but not yet its `expire` row: it counts as held, and cannot be captured
+    CAPTURED = "captured"  # this and the next two name the row that ended it; earlier rows may have taken a part
+    RELEASED = "released"
+    EXPIRED = "expired"
+    REFUSED = "refused"  # it never opened
+    EMPTY = "empty"  # it never opened: it had `up_to`, and found nothing to reserve
 
 
 @unique
@@ -207,31 +245,31 @@ def no_report(what: str, done: int, total: int) -> None:
 
 @attrs.frozen
 class Linearizable:
-    """The answer reflects every write acknowledged before the read was asked for (ReadIndex)."""
+    """The answer reflects every write that was acknowledged before the read began. A quorum confirms it (ReadIndex)."""
 
 
 @attrs.frozen
 class Lease:
-    """The leader may answer alone, if clock drift is bounded. Nodes trust no clock, so the read is linearizable."""
+    """This would let the leader answer alone, by its clock. Nodes trust no clock, so the read is linearizable."""
 
 
 @attrs.frozen
 class Bounded:
-    """Any node that heard from a quorum-confirmed leader within `max_age_ms` milliseconds."""
+    """Any node may answer if it has heard from a leader, which a quorum confirmed, within `max_age_ms` milliseconds."""
 
     max_age_ms: int
 
 
 @attrs.frozen
 class AtLeast:
-    """Any node, once it has applied `index`: read your writes, across nodes."""
+    """Any node may answer once it has applied `index`. With the index of a write, the answer reflects that write."""
 
     index: LogIndex
 
 
 @attrs.frozen
 class Stale:
-    """Any node, immediately; the answer says its index and age."""
+    """Any node answers immediately, even without a quorum. The answer says its index and its age."""
 
 
 ReadMode = Linearizable | Lease | Bounded | AtLeast | Stale

@@ -23,9 +23,11 @@ from typing import Any, Final
 
 import attrs
 
+from bankd.core.velocity import TEXT_BYTES_MAX
 from bankd.types import (
     BALANCE_MAX,
     CURRENCY_BYTES_MAX,
+    EXPIRES_IN_MS_MAX,
     EXPONENT_MAX,
     ID_BYTES_MAX,
     LABELS_BYTES_MAX,
@@ -46,6 +48,8 @@ class Kind(Enum):
     LABELS = "labels"  # a text that `core.labels` has packed
     STATE = "state"  # the text of an AccountState
     ROW_KIND = "row kind"  # the text of a LegKind
+    LIMITS = "limits"  # velocity limits, as a text that `core.velocity` has packed
+    LIMIT_USE = "limit use"  # the same for one limit and what is used of it
 
     @property
     def is_number(self) -> bool:
@@ -92,10 +96,11 @@ OPTIONAL: Final = (
 )
 
 
-def _of_legs(number: int, name: str, kind: Kind, limit: int = BALANCE_MAX, *, compared: bool = True) -> Column:
-    return Column(
-        number, name, name, kind, limit, since=7, compared=compared, repeats=kind not in (Kind.NUMBER, Kind.FLAG)
-    )
+def _of_legs(
+    number: int, name: str, kind: Kind, limit: int = BALANCE_MAX, *, compared: bool = True, since: int = 7
+) -> Column:
+    repeats = not kind.is_number and kind is not Kind.ID
+    return Column(number, name, name, kind, limit, since, compared=compared, repeats=repeats)
 
 
 # proto/ledger.proto says what most of them mean.
@@ -124,8 +129,22 @@ OF_LEGS: Final = (
     # The row was refused for an unknown account. Its other account has no number either, but it did exist at that
     # place: an earlier leg had opened it. 1 is the source, and 2 the target.
     _of_legs(30, "undone", Kind.NUMBER, 2, compared=False),
+    _of_legs(31, "hold", Kind.ID, ID_BYTES_MAX, since=8),
+    _of_legs(32, "held", Kind.NUMBER, compared=False, since=8),
+    _of_legs(33, "released", Kind.NUMBER, compared=False, since=8),
+    _of_legs(34, "rest", Kind.FLAG, 1, since=8),
+    _of_legs(35, "keep_open", Kind.FLAG, 1, since=8),
+    _of_legs(36, "expires_in_ms", Kind.NUMBER, EXPIRES_IN_MS_MAX, since=8),
+    _of_legs(37, "never_expires", Kind.FLAG, 1, since=8),
+    _of_legs(38, "velocity", Kind.LIMITS, TEXT_BYTES_MAX, since=8),
+    _of_legs(39, "exceeded", Kind.LIMIT_USE, TEXT_BYTES_MAX, compared=False, since=8),  # also in a batch of transfers
+    _of_legs(40, "last_day", Kind.DATE, 10, since=9),
 )
 STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
+# Snapshots and history files have a fixed place for each of the first three. They store the later ones by number, and
+# only where a row has a value.
+FIXED: Final = OPTIONAL[:3]
+NUMBERED: Final[Mapping[int, Column]] = {column.number: column for column in STORED.values() if column not in FIXED}
 
 BY_NAME: Final[Mapping[str, Column]] = {column.name: column for column in OPTIONAL}
 SEARCHED: Final = tuple(column.name for column in OPTIONAL if column.searched)

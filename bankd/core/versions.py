@@ -24,11 +24,12 @@ The value `version_max` is the newest version that a program reads. It is passed
 and the simulator can run old and new nodes together: a node with `version_max` 1 behaves as bank-cluster 0.1.0.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
 from bankd.core.columns import OPTIONAL
+from bankd.types import LegKind
 
 CLUSTER_VERSION_FIRST: Final = 1  # all formats of bank-cluster 0.1.0
 
@@ -43,6 +44,14 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
     5: (),
     6: (),
     7: ("bankd.entry.v1.Command.submit_transactions", "bankd.entry.v1.Command.origin"),
+    8: (
+        "bank.v1.Leg.hold",
+        "bank.v1.Leg.capture",
+        "bank.v1.Leg.release",
+        "bank.v1.OpenLeg.velocity",
+        "bank.v1.UpdateLeg.velocity",
+    ),
+    9: ("bank.v1.Leg.close_period",),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
@@ -51,7 +60,22 @@ REVERSALS_SINCE: Final = 4  # transfers have references, and reverse others
 HISTORY_SINCE: Final = 5  # the oldest transfers are in history files
 FILED_REQUESTS_SINCE: Final = 6  # so are the oldest requests to open an account
 TRANSACTIONS_SINCE: Final = 7  # transactions, currencies, the settings of accounts, and callers on rows
+HOLDS_SINCE: Final = 8  # holds, and velocity limits
+PERIODS_SINCE: Final = 9  # closed periods
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
+
+KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})
+_LATER_KINDS: Final = dict.fromkeys(KINDS_OF_HOLDS, HOLDS_SINCE) | {LegKind.CLOSE_PERIOD: PERIODS_SINCE}
+
+
+def version_of_kinds(kinds: Iterable[LegKind]) -> int:
+    """Return the first cluster version whose programs know these kinds of rows, and kinds at all."""
+    return max(filter(None, map(_LATER_KINDS.get, kinds)), default=TRANSACTIONS_SINCE)
+
+
+def known_kinds(kinds: Iterable[LegKind], version: int) -> tuple[LegKind, ...]:
+    """Return these kinds without those that came after both `version` and the first transactions."""
+    return tuple([kind for kind in kinds if _LATER_KINDS.get(kind, version) <= version])
 
 
 class Versions(NamedTuple):

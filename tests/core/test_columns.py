@@ -25,13 +25,14 @@ from bankd.core.ledger.validation import validate_transfers, validate_value
 from bankd.core.versions import NEW_FIELDS
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.storage.history import format as history_format
-from bankd.wire import snapshot_rows
 from bankd.wire.hello import COLUMN_FEATURES, features_of
+from bankd.wire.snapshots import rows as snapshot_rows
 from tests.core.ledger.bank import Bank, create
 
 ROOT = Path(__file__).resolve().parents[2]
 SIMPLE_BANKS = [
     ROOT / "tests/core/ledger/naive_bank.py",
+    ROOT / "tests/core/ledger/naive_input.py",
     *(ROOT / f"bankd/simulator/world/judges/state/{name}.py" for name in ("bank", "books", "validity", "reads")),
 ]
 GIVEN = [column for column in OPTIONAL if column.name != "reverses"]  # `reverse` fills that one in itself
@@ -96,6 +97,10 @@ def test_python_methods_take_the_columns_as_keywords(method):
     # A reversal has the currency of its original.
     given = [column for column in GIVEN if (method, column.name) != (BankOperations.reverse, "currency")]
     assert keywords.items() >= {(column.name, column.empty) for column in given}
+
+
+def test_transfer_columns_takes_each_column_by_its_plural():
+    assert inspect.signature(BankOperations.transfer_columns).parameters.keys() >= {one.plural for one in OPTIONAL}
 
 
 @pytest.mark.parametrize("word", ["transfer", "reverse"])

@@ -4,7 +4,7 @@ For each transaction, the first rule that applies decides:
 
 1. Its id is recorded: the first outcome again, or an id conflict if a field of any row differs. Nothing changes.
 2. The id of one of its legs is recorded: an id conflict. Nothing is recorded, so its own id stays free.
-3. A leg is refused (`rules`): the legs before it are undone, and all rows are recorded as refused.
+3. A leg is refused (`rules`, `account_rules`): the legs before it are undone, and all rows are recorded as refused.
 4. Otherwise all rows are recorded as having taken effect.
 
 Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
@@ -16,12 +16,14 @@ it (M5).
 
 from array import array
 from collections import defaultdict
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import attrs
 
+from bankd.core.columns import Values
+from bankd.core.ledger.account_rules import AccountRules
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
@@ -29,18 +31,23 @@ from bankd.core.ledger.commands import (
     TransactionDone,
     TransactionsDone,
     TransferRecord,
+    effective_amount,
+    exceeded_limit,
 )
 from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
-from bankd.core.ledger.rules import Rules
+from bankd.core.ledger.rules import Rules, Verdict
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
-from bankd.types import ROW_ID_CONFLICT, AccountId, LegKind, Reason, TxId
+from bankd.types import PAYMENT_KINDS, ROW_ID_CONFLICT, LegKind, Reason, TxId
 
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
 _TRANSFER: Final = LegKind.TRANSFER
+_HOLD: Final = LegKind.HOLD
+_CAPTURE: Final = LegKind.CAPTURE
+_RELEASE: Final = LegKind.RELEASE
 _HEADER: Final = Leg(LegKind.TRANSACTION)
 _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
 
@@ -80,6 +87,11 @@ def _rows_of(transaction: Transaction) -> list[_Row]:
     return rows
 
 
+def _has_open_amount(values: Values) -> bool:
+    """Whether the ledger decides the amount of this leg, so that the answer must say it."""
+    return "up_to" in values or "rest" in values
+
+
 def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
     """Apply consecutive commands, which must be well formed. Return one answer for each."""
     return _Applier(recorder).apply(commands)
@@ -94,67 +106,89 @@ class _Applier:
         self._transfers = recorder.transfers
         self._rows: list[_Row] = []  # decided, and not recorded yet
         self._reversals = Reversals(self._transfers, self._new_original)
-        self._rules = Rules(self._accounts, self._reversals, recorder.index, recorder.time_ns)
+        self._rules = Rules(recorder, self._reversals)
+        self._plain = TransactionDone(_OK, recorder.index, recorder.time_ns)  # the usual answer
 
     def apply(self, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
         sent = [(transaction, command) for command in commands for transaction in command.transactions]
         ids = [transaction.row_ids for transaction, _ in sent]
         self._recorder.leg_work += sum([1 + len(leg.values) for transaction, _ in sent for leg in transaction.legs])
         is_new = self._transfers.add_whole(ids)
-        moments = [
-            None if new and self._decide(*one, own) else self._moment()
-            for one, own, new in zip(sent, ids, is_new, strict=True)
+        decided = [
+            (new and self._decide(*one, own)) or self._moment() for one, own, new in zip(sent, ids, is_new, strict=True)
         ]
         self._record([id_ for own, new in zip(ids, is_new, strict=True) if new for id_ in own])
-        plain = TransactionDone(_OK, self._recorder.index, self._recorder.time_ns)
         outcomes = [
-            plain if moment is None else self._recorded_answer(sent[at][0], ids[at], is_new[at], moment)
-            for at, moment in enumerate(moments)
+            self._recorded_answer(sent[at][0], ids[at], is_new[at], one) if isinstance(one, _Moment) else one
+            for at, one in enumerate(decided)
         ]
         self._recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
         return self._split(commands, outcomes)
 
     # Deciding
 
-    def _decide(self, transaction: Transaction, command: SubmitTransactions, ids: Sequence[TxId]) -> bool:
-        """Decide a new transaction. Return whether it took effect with the amounts that it named."""
-        rows, first, is_plain = _rows_of(transaction), len(self._rows), True
-        for row in rows:
-            if row.leg is not _HEADER and not self._run(row, command.unforced):
+    def _decide(
+        self, transaction: Transaction, command: SubmitTransactions, ids: Sequence[TxId]
+    ) -> TransactionDone | None:
+        """Decide a new transaction. Return its answer if it took effect."""
+        rows, first, took_effect, has_open_amount = _rows_of(transaction), len(self._rows), True, False
+        for row, tx_id in zip(rows, ids, strict=True):
+            if row.leg is not _HEADER and not self._run(row, tx_id, command):
                 self._refuse(rows, row, ids)
-                self._rows[first:], is_plain = rows, False
+                self._rows[first:], took_effect = rows, False
                 break
             self._rows.append(row)
         self._rules.keep()
         for row in rows:
             if command.caller:
                 row.values["caller"] = command.caller
-            if row.leg.values:
+            if row.leg.values or row.leg.kind is _HOLD:
                 self._settle_values(row)
-                is_plain = is_plain and "up_to" not in row.values
-        return is_plain
+                has_open_amount = has_open_amount or _has_open_amount(row.values)
+        if took_effect and has_open_amount:
+            amounts = tuple([effective_amount(row.amount, row.values) for row in rows if row.leg is not _HEADER])
+            return TransactionDone(_OK, self._plain.index, self._plain.time_ns, amounts=amounts)
+        return self._plain if took_effect else None
 
-    def _run(self, row: _Row, unforced: Container[AccountId]) -> bool:
+    def _run(self, row: _Row, tx_id: TxId, command: SubmitTransactions) -> bool:
         """Let the rules decide one leg. Return whether it took effect."""
         leg, numbers = row.leg, self._accounts.numbers
-        if leg.kind is not _TRANSFER:
-            row.reason, row.available = self._rules.decide_other(leg)
-            row.source = numbers.get(leg.source, NO_ACCOUNT)
-            return row.reason is _OK
         row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
-        reason, figure = self._rules.transfer(row.source, row.target, leg.amount, leg.values, unforced)
+        is_dated_back = "value_date" in row.values and row.values["value_date"] <= self._recorder.periods.last_day
+        if leg.kind is _TRANSFER:
+            reason, figure, decided = self._rules.transfer(
+                row.source, row.target, leg.amount, leg.values, command.unforced
+            )
+        else:
+            reason, figure, decided = self._run_other(row, tx_id, command)
+        if is_dated_back and reason is _OK:  # this rule is the last one (K46); `_refuse` undoes what the leg did
+            reason, figure = Reason.PERIOD_CLOSED, 0
+        elif decided:
+            row.values.update(decided)
         if reason is _OK:
             row.amount = figure
             return True
         row.reason, row.available = reason, figure
         return False
 
+    def _run_other(self, row: _Row, tx_id: TxId, command: SubmitTransactions) -> Verdict:
+        leg, rules = row.leg, self._rules
+        if leg.kind is _HOLD:
+            return rules.hold(tx_id, command.caller, row.source, row.target, leg.amount, leg.values, command.unforced)
+        if leg.kind is _CAPTURE:
+            return rules.capture(row.source, row.target, leg.amount, leg.values, command.unforced)
+        if leg.kind is _RELEASE:
+            return rules.release(row.source, row.target, leg.amount, leg.values)
+        verdict = AccountRules(self._recorder, rules.undo_log).decide(leg)
+        row.source = self._accounts.numbers.get(leg.source, NO_ACCOUNT)  # the leg may have opened it
+        return verdict
+
     def _settle_values(self, row: _Row) -> None:
         """Change the values that depend on how the whole transaction ended."""
         values = row.values
-        if "up_to" in values:
+        if row.leg.amount and ("up_to" in values or row.leg.kind not in PAYMENT_KINDS):
             values["asked"] = row.leg.amount
-            if row.amount == 0:
+            if row.amount == 0 and row.leg.kind is _TRANSFER:
                 values["kind"] = LegKind.EMPTY
         # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
         is_default = "currency" in values and not self._accounts.currencies.stored(values["currency"])
@@ -170,7 +204,9 @@ class _Applier:
             self._reversals.forget(tx_id)
             # The number of an account whose opening was undone goes to the next account, so no row may keep it.
             row.source, row.target = number_of(row.leg.source, NO_ACCOUNT), number_of(row.leg.target, NO_ACCOUNT)
-            row.amount = row.leg.amount
+            row.amount = row.leg.amount if row.leg.kind in PAYMENT_KINDS else 0
+            row.values.pop("held", None)
+            row.values.pop("released", None)
             if row is not cause:
                 row.reason = Reason.OTHER_LEG_REFUSED
         if cause.reason is Reason.INVALID_ACCOUNT and found != (cause.source, cause.target):
@@ -214,7 +250,7 @@ class _Applier:
     def _recorded_answer(
         self, transaction: Transaction, ids: Sequence[TxId], is_new: bool, moment: _Moment
     ) -> TransactionDone:
-        """Answer from the recorded rows, so that the first answer and that to a retry cannot differ (M3)."""
+        """Answer a retry from the recorded rows. A refusal comes from there, too, so that both cannot differ (M3)."""
         transfers, records = self._transfers, list[TransferRecord]()
         for place, (tx_id, sent) in enumerate(zip(ids, _rows_of(transaction), strict=True)):
             row = transfers.find_row(tx_id)
@@ -234,8 +270,11 @@ class _Applier:
         index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
         for place, leg in enumerate(legs, 1):
             if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
-                return TransactionDone(leg.reason, index, time_ns, place, leg.available, leg.missing, repeated=repeated)
-        amounts = [leg.amount for leg in legs] if any("up_to" in leg.optional for leg in legs) else ()
+                details = (place, leg.available, leg.missing)
+                exceeded = exceeded_limit(leg.optional)
+                return TransactionDone(leg.reason, index, time_ns, *details, repeated=repeated, exceeded=exceeded)
+        has_open_amount = any(_has_open_amount(leg.optional) for leg in legs)
+        amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_open_amount else ()
         return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts))
 
     def _split(self, commands: Sequence[SubmitTransactions], outcomes: list[TransactionDone]) -> list[TransactionsDone]:

@@ -15,7 +15,10 @@ depend on the rows before, and they need the only loop over rows, `move`.
 That loop is a fast path, which only accepts: it moves the money if both balances stay within their bounds. It hands
 every other row to `rules`, so no refusal is decided in two places.
 
-Limits: a reversal takes five times as long as another transfer.
+A large batch needs no loop if the sums of its debits and credits show that `move` would accept every row
+(`state/account_arrays.py`).
+
+Limits: a reversal takes five times as long as another transfer, and so does one that a velocity limit counts.
 """
 
 from array import array
@@ -28,13 +31,19 @@ import attrs
 
 from bankd.core.columns import NO_VALUES, by_row
 from bankd.core.ledger.bundles import split_outcome
-from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransferFields, TransfersDone, concatenate
+from bankd.core.ledger.commands import (
+    RowDetail,
+    SubmitTransfers,
+    TransferFields,
+    TransfersDone,
+    concatenate,
+    exceeded_limit,
+)
 from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.rules import Rules
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
-from bankd.core.ledger.state.settings import Bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, missing_accounts
 from bankd.core.ledger.validation import malformed_rows, rows_well_formed
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
@@ -65,7 +74,7 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
     """Apply consecutive batches. The columns of each must have equal lengths. Return one answer for each batch."""
     rows = concatenate(batches)
     if rows_well_formed(rows):
-        answers = _decide_well_formed(recorder, rows)
+        answers = _decide_well_formed(recorder, rows, batches)
     else:
         well_formed = list(map(not_, malformed_rows(rows)))
         answers = _decide_well_formed(recorder, rows.select(well_formed)).scatter(well_formed, fill=ROW_MALFORMED)
@@ -80,8 +89,13 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
     return [attrs.evolve(part, currencies=own) for part, own in zip(parts, named, strict=True)]
 
 
-def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers) -> Answers:
-    is_new = recorder.transfers.add(rows.tx_ids)
+def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequence[SubmitTransfers] = ()) -> Answers:
+    """`batches` are those of which `rows` consists, if it has all their rows."""
+    large = recorder.accounts.large_batch_rows
+    if len(batches) > 1 and len(rows) >= large and max(map(len, batches)) >= large:
+        is_new = recorder.transfers.add_each([batch.tx_ids for batch in batches])
+    else:
+        is_new = recorder.transfers.add(rows.tx_ids)
     if is_new is None:
         return _decide_new(recorder, rows)
     answers = _decide_new(recorder, rows.select(is_new)).scatter(is_new, fill=_UNDECIDED)
@@ -93,8 +107,13 @@ def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers) -> Answers:
 def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
     """Decide and record rows whose ids are new."""
     accounts, optional = recorder.accounts, rows.optional
-    sources = list(map(accounts.numbers.get, rows.sources, repeat(NO_ACCOUNT)))
-    targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
+    amounts = array("q", rows.amounts)
+    if is_large := len(amounts) >= accounts.large_batch_rows:
+        sources: Sequence[int] = accounts.arrays.numbers.find(rows.sources)
+        targets: Sequence[int] = accounts.arrays.numbers.find(rows.targets)
+    else:
+        sources = list(map(accounts.numbers.get, rows.sources, repeat(NO_ACCOUNT)))
+        targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
     answers = Answers(bytearray([_OK]) * len(sources), {})
     plain = (
         _plain_sources(recorder, rows, sources, targets)
@@ -102,17 +121,20 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         else sources
     )
     rules = None
-    for row in move(accounts.balances, accounts.settings.bounds, plain, targets, rows.amounts):
-        rules = rules or _SlowPath(recorder, rows, sources, targets, answers)
-        rules.decide(row)
+    if not (is_large and accounts.arrays.move_by_sums(plain, targets, amounts)):
+        for row in move(accounts.balances, accounts.lowest, accounts.highest, plain, targets, rows.amounts):
+            rules = rules or _SlowPath(recorder, rows, sources, targets, answers)
+            rules.decide(row)
     if "currency" in optional:
         optional = {**optional, "currency": list(map(accounts.currencies.stored, optional["currency"]))}
-    details = answers.details
+    details, by_column = answers.details, by_row(optional) if optional else NO_VALUES
+    if rules is not None and rules.exceeded:
+        by_column = {**by_column, "exceeded": rules.exceeded}
     recorded = TransferRows(
         ids=rows.tx_ids,
         sources=array("I", sources),
         targets=array("I", targets),
-        amounts=array("q", rows.amounts),
+        amounts=amounts,
         statuses=bytes(answers.outcomes),
         available=array(
             "q", [one.available for one in details.values() if one.available is not None] if details else ()
@@ -120,15 +142,16 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         unknown_pairs=[(rows.sources[row], rows.targets[row]) for row in details if details[row].missing]
         if details
         else [],
-        optional=by_row(optional) if optional else NO_VALUES,
+        optional=by_column,
     )
     recorder.record(recorded, sources, targets)
     return answers
 
 
 def move(
-    balances: list[int],
-    bounds: Sequence[Bounds],
+    balances: "array[int]",
+    lowest: Sequence[int],
+    highest: Sequence[int],
     sources: Sequence[int],
     targets: Sequence[int],
     amounts: Sequence[int],
@@ -136,17 +159,19 @@ def move(
     """Move money row after row, where both balances stay within their bounds. Yield each other row when its turn comes.
 
     Sources and targets are account numbers, which differ in each row, unless both are NO_ACCOUNT. No row passes the
-    bounds of that number, or those of an account whose state forbids the transfer.
+    bounds of that number, or those of an account whose state forbids the transfer, or whose limits must count it.
     """
     for row, source, target, amount in zip(range(len(amounts)), sources, targets, amounts, strict=True):
         source_balance, target_balance = balances[source] - amount, balances[target] + amount
-        if source_balance >= bounds[source].lowest and target_balance <= bounds[target].highest:
+        if source_balance >= lowest[source] and target_balance <= highest[target]:
             balances[source], balances[target] = source_balance, target_balance
         else:
             yield row
 
 
-def _plain_sources(recorder: Recorder, rows: SubmitTransfers, sources: list[int], targets: list[int]) -> list[int]:
+def _plain_sources(
+    recorder: Recorder, rows: SubmitTransfers, sources: Sequence[int], targets: Sequence[int]
+) -> Sequence[int]:
     """Return the sources for `move`, with NO_ACCOUNT in the rows for which more counts than bounds."""
     currencies, currency_of = recorder.accounts.currencies, recorder.accounts.settings.currencies
     if len(currencies.by_number) > 1 or "currency" in rows.optional:
@@ -179,15 +204,18 @@ class _SlowPath:
             answers,
         )
         self._present = 0  # the row that is being decided
-        reversals = Reversals(recorder.transfers, self._new_original)
-        self._rules = Rules(recorder.accounts, reversals, recorder.index, recorder.time_ns)
+        self._rules = Rules(recorder, Reversals(recorder.transfers, self._new_original))
+        self.exceeded: dict[int, str] = {}  # the values of that column, by row
 
     def decide(self, row: int) -> None:
         self._present = row
         _, source_id, target_id, amount, values = self._rows.row(row)
         source, target = self._sources[row], self._targets[row]
-        reason, figure = self._rules.transfer(source, target, amount, values)
+        reason, figure, decided = self._rules.transfer(source, target, amount, values)
+        self._rules.keep()
         self._answers.outcomes[row] = reason
+        if decided:
+            self.exceeded[row] = decided["exceeded"]
         if reason not in (Reason.OK, Reason.LIMIT_EXCEEDED):
             self._answers.details[row] = RowDetail(
                 self._recorder.index,
@@ -197,6 +225,7 @@ class _SlowPath:
                 if NO_ACCOUNT in (source, target)
                 else (),
                 reason=reason.beyond_status,
+                exceeded=exceeded_limit(decided),
             )
 
     def _new_original(self, row: int) -> Original | None:
@@ -214,5 +243,11 @@ def _recorded_answer(recorder: Recorder, row: TransferFields) -> tuple[int, RowD
         return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
     reason = first.reason.beyond_status
     return first.reason, RowDetail(
-        first.index, first.time_ns, first.available, missing=first.missing, repeated=True, reason=reason
+        first.index,
+        first.time_ns,
+        first.available,
+        missing=first.missing,
+        repeated=True,
+        reason=reason,
+        exceeded=exceeded_limit(first.optional),
     )

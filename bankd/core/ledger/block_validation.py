@@ -9,31 +9,40 @@ whole state (M1, K7). They cannot show whether its balances follow from the tran
 """
 
 from collections.abc import Mapping, Sequence, Sized
+from functools import lru_cache
 from itertools import compress, islice
 from operator import eq, le, lt
 from typing import Final
 
 from bankd.core.columns import STORED
+from bankd.core.days import FIRST_DAY, ended_everywhere_ns, is_day
+from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS
 from bankd.core.ledger.digest import DIGEST_BYTES
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import (
     AccountRows,
     EntryRows,
+    HoldRows,
     RequestAnswer,
     RequestRows,
     SettingsRows,
     StateHead,
     StateInvalid,
     TransferRows,
+    Usage,
 )
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows, places
 from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, values_well_formed
+from bankd.core.velocity import Limit, are_limits, pack_limits, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
     CURRENCIES_MAX,
     DEFAULT_CURRENCY,
     EXPONENT_MAX,
+    HOLD_PARTS_MAX,
+    PAYMENT_KINDS,
+    TIME_NS_MAX,
     AccountId,
     AccountState,
     Currency,
@@ -48,10 +57,11 @@ _INDEX_MAX: Final = 2**63 - 1  # the highest log index that messages can carry
 _NEVER_OPENED: Final = (_INDEX_MAX + 1, 0)  # for an account that does not exist
 _STATUSES: Final = bytes(Reason)
 _ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # by the kind of a row
-    **dict.fromkeys((LegKind.TRANSFER, LegKind.EMPTY), 2),
+    **dict.fromkeys((*WITH_TWO_ACCOUNTS, LegKind.EMPTY, LegKind.EXPIRE), 2),
     **dict.fromkeys((LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK), 1),
-    **dict.fromkeys((LegKind.CURRENCY, LegKind.TRANSACTION), 0),
+    **dict.fromkeys((LegKind.CURRENCY, LegKind.CLOSE_PERIOD, LegKind.TRANSACTION), 0),
 }
+_CHANGE_A_HOLD: Final = (LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 _ANSWERS: Final = bytes(RequestAnswer)
 
 
@@ -68,7 +78,18 @@ def verify_head(head: StateHead) -> None:
     require(min(head.accounts, head.requests, head.entries, head.transfers) >= 0, "a negative count of rows")
     require(bool(head.entries) == bool(head.transfers), f"{head.entries} entries for {head.transfers} transfers")
     require(0 <= head.other_rows <= head.transfers, f"{head.other_rows} of {head.transfers} rows are no transfers")
+    require(0 <= head.holds <= head.holds_placed <= head.other_rows, f"{head.holds} of {head.holds_placed} holds open")
     _verify_currencies(head.currencies)
+    if head.closings:
+        _verify_closings(head)
+
+
+def _verify_closings(head: StateHead) -> None:
+    days = [closing.last_day for closing in head.closings]
+    require(all(map(is_day, days)) and days[0] >= FIRST_DAY, "a malformed day of a closed period")
+    require(all(map(lt, days, days[1:])), "closed periods out of order")
+    _require_moments([one.index for one in head.closings], [one.time_ns for one in head.closings], head, NO_MOMENT)
+    require(all(ended_everywhere_ns(one.last_day) <= one.time_ns for one in head.closings), "a period closed early")
 
 
 def _verify_currencies(currencies: Sequence[Currency]) -> None:
@@ -92,6 +113,30 @@ def verify_accounts(rows: AccountRows, head: StateHead, last: Moment) -> None:
     _require_moments(rows.created_indexes, rows.created_times, head, last)
     if rows.settings is not None:
         _verify_settings(rows.settings, rows, head)
+    if rows.velocity:
+        require(_ascends(list(rows.velocity), 0, len(rows.ids) - 1), "velocity limits out of order")
+        for usages in rows.velocity.values():
+            _verify_usages(usages, head)
+
+
+def _verify_usages(usages: Sequence[Usage], head: StateHead) -> None:
+    limits = tuple([usage.limit for usage in usages])
+    require(_are_in_packed_order(limits), "malformed velocity limits")
+    require(
+        all(
+            0 <= min(amount, payments) <= max(amount, payments) <= BALANCE_MAX
+            and 0 < resets_ns <= TIME_NS_MAX
+            and 0 <= first_hold <= head.holds_placed
+            for _, amount, payments, resets_ns, first_hold in usages
+        ),
+        "a malformed use of a velocity limit",
+    )
+
+
+@lru_cache(maxsize=256)  # many accounts have the same limits
+def _are_in_packed_order(limits: tuple[Limit, ...]) -> bool:
+    packed = pack_limits(limits)
+    return bool(limits) and are_limits(packed) and unpack_limits(packed) == limits
 
 
 def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead) -> None:
@@ -141,7 +186,9 @@ def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: 
 def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     """`accounts`: those of the whole state."""
     _require_equal_lengths(rows.ids, rows.sources, rows.targets, rows.amounts, rows.statuses)
-    _require_ids(rows.ids)
+    kinds = rows.optional.get("kind", {})
+    expiries = {row for row, kind in kinds.items() if kind == LegKind.EXPIRE}
+    _require_ids([id_ for row, id_ in enumerate(rows.ids) if id_ or row not in expiries] if expiries else rows.ids)
     _require_bytes(rows.statuses, _STATUSES, "status")
     for numbers in (rows.sources, rows.targets):
         _require_within(numbers, 0, len(accounts.ids) - 1, "an account's number")
@@ -149,14 +196,59 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
         column, values = STORED[name], list(by_row.values())
         require(_ascends(list(by_row), 0, len(rows.ids) - 1), f"{column.noun}s out of order")
         require("" not in values and values_well_formed(column, values), f"a malformed {column.noun}")
-    kinds = rows.optional.get("kind", {})
-    amounts = [amount for row, amount in enumerate(rows.amounts) if row not in kinds] if kinds else rows.amounts
-    _require_within(amounts or [1], 1, BALANCE_MAX, "an amount")
-    require(not any(rows.amounts[row] for row in kinds), "an amount in a row that is no transfer")
+    require(not any(rows.ids[row] for row in expiries), "an expiry with an id")
+    _verify_amounts(rows, kinds)
+    _verify_rows_of_holds(rows, kinds)
     for row in [row for row, kind in kinds.items() if kind == LegKind.CURRENCY]:
         require(all(row in rows.optional.get(name, ()) for name in ("currency", "exponent")), "half a currency")
+    closings = {row for row, kind in kinds.items() if kind == LegKind.CLOSE_PERIOD}
+    require(closings == set(rows.optional.get("last_day", ())), "a malformed row of a closed period")
     _verify_available(rows)
     _verify_unknown_accounts(rows, accounts.ids, kinds)
+
+
+def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
+    """Transfers and captures have an amount, except a refused capture of the rest. No other row has one."""
+    without = {row for row, kind in kinds.items() if kind not in PAYMENT_KINDS}
+    without.update([row for row in rows.optional.get("rest", ()) if rows.statuses[row] != Reason.OK])
+    amounts = [amount for row, amount in enumerate(rows.amounts) if row not in without] if without else rows.amounts
+    _require_within(amounts or [1], 1, BALANCE_MAX, "an amount")
+    require(not any(rows.amounts[row] for row in without), "an amount in a row that is no transfer")
+
+
+def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
+    """Exactly the rows that change a hold name it, and exactly those that took effect say what it then held."""
+    changes = {row for row, kind in kinds.items() if kind in _CHANGE_A_HOLD}
+    placed = {row for row, kind in kinds.items() if kind == LegKind.HOLD}
+    done = {row for row in changes | placed if rows.statuses[row] == Reason.OK}
+    released = {row for row in done if kinds[row] in (LegKind.RELEASE, LegKind.EXPIRE)}
+    hold, held, freed = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
+    require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
+
+
+def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accounts) -> None:
+    """`last_id`: of the previous hold. `accounts`: those of the whole state."""
+    ids, callers, expiries, numbers, sources, targets, _, _, _, times, parts, _, _ = zip(*rows.holds, strict=True)
+    _require_ids(ids)
+    require(all(map(lt, (last_id, *ids), ids)), "holds out of order")
+    require(values_well_formed(STORED["caller"], callers), "a malformed caller")
+    _require_within(expiries, 0, TIME_NS_MAX, "the expiry of a hold")
+    _require_within(numbers, 0, head.holds_placed - 1, "the number of a hold")
+    _require_within(sources + targets, 1, len(accounts.ids) - 1, "an account's number")
+    _require_within(times, 0, head.last_time_ns, "the time of a hold")
+    _require_within(parts, 0, HOLD_PARTS_MAX, "the parts of a hold")
+    require(
+        all(
+            one.held > 0 <= one.captured and one.held + one.captured <= one.amount <= BALANCE_MAX for one in rows.holds
+        ),
+        "a hold whose figures do not add up",  # M9
+    )
+    bounds, currencies = accounts.settings.bounds, accounts.settings.currencies
+    require(all(bounds[one].state != AccountState.CLOSED for one in {*sources, *targets}), "a closed account's hold")
+    require(
+        all(one != other and currencies[one] == currencies[other] for one, other in zip(sources, targets, strict=True)),
+        "a hold whose accounts do not fit",
+    )
 
 
 def _verify_available(rows: TransferRows) -> None:
@@ -166,9 +258,12 @@ def _verify_available(rows: TransferRows) -> None:
         len(refused) == len(rows.available),
         f"{len(rows.available)} balances for {len(refused)} rows that were refused for funds",
     )
-    found = zip(refused, rows.available, strict=True)
+    found, asked = zip(refused, rows.available, strict=True), rows.optional.get("asked", {})
     require(
-        all(0 <= figure < rows.amounts[row] or rows.statuses[row] == Reason.CHECK_FAILED for row, figure in found),
+        all(
+            0 <= figure < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED
+            for row, figure in found
+        ),
         "a refusal for funds, though the balance was enough",
     )
 

@@ -11,12 +11,17 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.columns import NO_VALUES, STORED, ValueColumns, Values
+from bankd.core.velocity import LimitUse, unpack_use
 from bankd.types import (
+    BALANCE_MAX,
     DEFAULT_CURRENCY,
+    EXPIRES_IN_MS_DEFAULT,
     NO_CEILING,
+    TIME_NS_MAX,
     AccountId,
     AccountState,
     Currency,
+    HoldState,
     LegKind,
     LogIndex,
     Reason,
@@ -101,12 +106,15 @@ def _join(parts: Iterable[Sequence[Any]]) -> list[Any]:
     return list(chain.from_iterable(parts))
 
 
+WITH_TWO_ACCOUNTS: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE})  # of legs
+
+
 @frozen
 class Leg:
     """One step of a transaction, in the shape of the row that will record it.
 
-    A leg with one account has it in `source`. Only a transfer has a target and an amount. All else is in `values`, by
-    the names in `core.columns`.
+    A leg with one account has it in `source`. Only a transfer, a hold, a capture and a release have a target and an
+    amount, which is 0 with `rest`. All else is in `values`, by the names in `core.columns`.
     """
 
     kind: LegKind
@@ -194,6 +202,7 @@ class RowDetail:
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
     reason: Reason | None = None  # if it says more than the status
+    exceeded: LimitUse | None = None  # for VELOCITY_EXCEEDED
 
 
 @frozen
@@ -225,7 +234,8 @@ class TransactionDone:
     missing: tuple[AccountId, ...] = ()
     differs: tuple[str, ...] = ()
     repeated: bool = False
-    amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to`: what each leg moved
+    amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to` or `rest`: each `effective_amount`
+    exceeded: LimitUse | None = None  # as in RowDetail
 
 
 @frozen
@@ -277,6 +287,63 @@ class TransferRecord:
 
 
 @attrs.frozen
+class HoldRecord:
+    """A hold, open or ended. `amount` is the sum of the four figures after it (M9)."""
+
+    hold_id: TxId
+    source: AccountId
+    target: AccountId
+    state: HoldState
+    amount: int
+    held: int
+    captured: int
+    released: int
+    expired: int
+    created_ns: TimeNs
+    expires_ns: int  # 0: never
+    currency: Currency = DEFAULT_CURRENCY
+    caller: str = ""
+
+
+@attrs.frozen
+class Closing:
+    """The entry at `index` has closed all days up to `last_day` (K45)."""
+
+    last_day: str
+    index: LogIndex
+    time_ns: TimeNs
+
+
+def expiry_ns(time_ns: int, values: Values) -> int:
+    """Return when a hold with these values is due if it is placed at this time, or 0 for never (K40)."""
+    if "never_expires" in values:
+        return 0
+    lifetime_ms: int = values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT)
+    return min(time_ns + lifetime_ms * 1_000_000, TIME_NS_MAX)
+
+
+def is_due(expires_ns: int, time_ns: int) -> bool:
+    """Return whether a hold with this expiry, which is 0 for never, is due at this time (K40)."""
+    return 0 < expires_ns <= time_ns
+
+
+def effective_amount(amount: int, values: Values) -> int:
+    """Return what a row that took effect has moved, or reserved if it is a hold, or given back if it is a release."""
+    figure: int = amount or values.get("released") or values.get("held", 0)
+    return figure
+
+
+def exceeded_limit(values: Values) -> LimitUse | None:
+    """Return the velocity limit that refused a row with these values, if one did."""
+    return unpack_use(values["exceeded"]) if "exceeded" in values else None
+
+
+def available(balance: int, held: int, floor: int) -> int:
+    """Return how much an account can pay or reserve, as an amount of 64 bits (K31)."""
+    return min(max(balance - held - floor, 0), BALANCE_MAX)
+
+
+@attrs.frozen
 class AccountRecord:
     """An account. Its settings are always the present ones."""
 
@@ -291,3 +358,6 @@ class AccountRecord:
     state: AccountState = AccountState.OPEN
     labels: str = ""  # packed (`core.labels`)
     updated_index: LogIndex = LogIndex(0)  # of its last update; 0: it had none
+    held: int = 0
+    incoming: int = 0
+    velocity: tuple[LimitUse, ...] = ()  # as of the time of the read (K41)

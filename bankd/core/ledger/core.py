@@ -8,11 +8,12 @@ contains, and nothing is raised.
 |---|---|
 | `commands`, `queries` | what goes in and comes out, as plain values |
 | `validation`, `leg_validation` | check requests without any state |
-| `rules`, `reversals` | decide one leg |
+| `rules`, `account_rules`, `reversals` | decide one leg |
 | `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
+| `apply_expiries` | ends the holds that are due |
 | `openings` | decides requests to open an account |
-| `state/` | accounts, their settings, currencies, and the rows of the history with their indexes |
-| `reads/` | pages of the history, of changes and of past accounts, sums, and dry runs |
+| `state/` | accounts, settings, currencies, open holds, closed periods, and the rows of the history with indexes |
+| `reads/` | pages of the history, of changes and of past accounts, holds, sums, and dry runs |
 | `filed` | rows and requests that have left the memory for history files |
 | `digest` | the state digest |
 | `frozen` | the state at one log index in blocks, for snapshots |
@@ -23,7 +24,7 @@ The oldest transfers and requests leave the memory when the driver has written t
 `forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
 (`RowsWanted`, `PageWanted`), and has changed nothing.
 
-Invariants: M1 to M7 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
+Invariants: M1 to M10 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -32,6 +33,7 @@ from typing import Any, Final, assert_never
 
 import attrs
 
+from bankd.core.ledger.apply_expiries import apply_expiries
 from bankd.core.ledger.apply_transactions import apply_transactions
 from bankd.core.ledger.apply_transfers import apply_transfers
 from bankd.core.ledger.commands import (
@@ -42,12 +44,14 @@ from bankd.core.ledger.commands import (
     SubmitTransactions,
     SubmitTransfers,
     Unreadable,
+    is_due,
     row_ids,
 )
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
 from bankd.core.ledger.filed import (
     AS_FOR_ENTRY,
-    BalancesWanted,
+    BalancesRead,
+    BlocksWanted,
     Filed,
     PageRead,
     PageWanted,
@@ -63,40 +67,51 @@ from bankd.core.ledger.queries import (
     AccountFound,
     Answer,
     BalanceFound,
+    BlocksFound,
     ChangePosition,
     ChangesPage,
+    ClosingsFound,
     CurrenciesFound,
     DryRun,
     DryRunDone,
     GetAccount,
     GetBalance,
+    GetHold,
     GetTransaction,
     GetTransfer,
     ListAccounts,
     ListChanges,
+    ListClosedPeriods,
     ListCurrencies,
+    ListHolds,
     ListTransfers,
     Mark,
     NotFound,
     OtherHistory,
     Query,
+    ReadBlocks,
     SumBalances,
     TransactionFound,
     TransferFound,
     TransfersPage,
 )
+from bankd.core.ledger.reads.blocks import find_blocks
 from bankd.core.ledger.reads.changes import Changes
 from bankd.core.ledger.reads.dry_runs import DryRuns
 from bankd.core.ledger.reads.history import History
+from bankd.core.ledger.reads.holds import find_hold, holds_page, prepare_holds
 from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
-from bankd.core.ledger.reads.past_accounts import PastAccounts, filed_accounts
+from bankd.core.ledger.reads.past_accounts import PastAccounts
+from bankd.core.ledger.reads.past_balances import PastBalances
 from bankd.core.ledger.reads.sums import Summation, Sums
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import StateHead
+from bankd.core.ledger.state.holds import Holds
+from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import AccountId, Currency, LogIndex, TimeNs, TxId
+from bankd.types import AccountId, Currency, LegKind, LogIndex, TimeNs, TxId
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches
 
@@ -114,6 +129,8 @@ class Ledger:
     _accounts: Accounts = attrs.field(factory=Accounts)
     _transfers: Transfers = attrs.field(default=attrs.Factory(lambda own: Transfers(own._accounts), takes_self=True))
     _openings: Openings = attrs.field(default=attrs.Factory(lambda own: Openings(own._accounts), takes_self=True))
+    _holds: Holds = attrs.field(default=attrs.Factory(lambda own: Holds(own._accounts), takes_self=True))
+    _periods: Periods = attrs.field(factory=Periods)
     _history: History = attrs.field(
         init=False, default=attrs.Factory(lambda own: History(own._accounts, own._transfers), takes_self=True)
     )
@@ -125,18 +142,25 @@ class Ledger:
     _marks: Marks = attrs.field(
         init=False, default=attrs.Factory(lambda own: Marks(own._accounts, own._transfers), takes_self=True)
     )
+    _past: PastBalances = attrs.field(
+        init=False, default=attrs.Factory(lambda own: PastBalances(own._accounts, own._transfers), takes_self=True)
+    )
     _past_accounts: PastAccounts = attrs.field(
         init=False,
         default=attrs.Factory(
-            lambda own: PastAccounts(own._accounts, own._transfers, own._history.by_account), takes_self=True
+            lambda own: PastAccounts(own._accounts, own._transfers, own._past, own._holds),
+            takes_self=True,
         ),
     )
     leg_work: int = attrs.field(init=False, default=0)  # see `Recorder`; for estimates, and no part of the state
-    _sums: Sums = attrs.field(init=False, default=attrs.Factory(lambda own: Sums(own._accounts), takes_self=True))
+    _sums: Sums = attrs.field(
+        init=False, default=attrs.Factory(lambda own: Sums(own._accounts, own._past), takes_self=True)
+    )
     _dry_runs: DryRuns = attrs.field(
         init=False,
         default=attrs.Factory(
-            lambda own: DryRuns(State(own._accounts, own._transfers, own._openings), Ledger), takes_self=True
+            lambda own: DryRuns(State(own._accounts, own._transfers, own._openings, own._holds, own._periods), Ledger),
+            takes_self=True,
         ),
     )
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
@@ -153,8 +177,27 @@ class Ledger:
 
     @property
     def other_row_count(self) -> int:
-        """How many of those rows are not transfers."""
+        """How many of those rows are neither transfers nor captures."""
         return self._transfers.other_rows
+
+    @property
+    def open_hold_count(self) -> int:
+        """The number of holds that have not ended, those that are due included."""
+        return self._holds.count
+
+    @property
+    def holds_placed(self) -> int:
+        """The number of holds that were ever opened."""
+        return self._holds.placed
+
+    @property
+    def next_expiry_ns(self) -> int | None:
+        """From which time on an entry ends a hold, or None if no open hold expires."""
+        return self._holds.next_expiry_ns
+
+    def due_hold_count(self, time_ns: int) -> int:
+        """Return how many of the open holds are due at this time."""
+        return self._holds.count_due(time_ns)
 
     @property
     def currencies(self) -> tuple[Currency, ...]:
@@ -176,16 +219,20 @@ class Ledger:
         """What history files have; None: nothing."""
         return self._transfers.filed
 
+    def set_large_batch_rows(self, rows: int) -> None:
+        """Take the way for large batches from so many rows on, at least 1. This changes no result, as tests show."""
+        self._accounts.large_batch_rows = rows
+
     def imbalance(self) -> int:
         """Add up all balances, `@opening` included. The sum must be 0 (M1). Takes about 5 ms for a million accounts."""
-        return sum(self._accounts.balances)
+        return self._accounts.arrays.total()
 
     def begin_sum(self, query: SumBalances) -> Summation:
         """Return a sum over the accounts as they are now. The ledger may apply entries between its steps."""
         return Summation(self._accounts, query, self.applied_index)
 
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted:
-        """Apply the commands of the entry at `index`, in order. Return one outcome for each.
+        """Apply the entry at `index`: end holds that are due, and then run its commands. Return one outcome for each.
 
         If that may need rows from history files, return which ones, and change nothing:
         `supply` them, and apply the entry again.
@@ -197,7 +244,9 @@ class Ledger:
             return wanted
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
-        recorder = Recorder(self._accounts, self._transfers, index, self.last_time_ns, [])
+        recorder = Recorder(self._accounts, self._transfers, self._holds, self._periods, index, self.last_time_ns, [])
+        if self._holds.count and is_due(self._holds.next_expiry_ns or 0, self.last_time_ns):
+            apply_expiries(recorder)
         outcomes: list[Outcome] = []
         for applier, group in groupby(commands, _applier_of):
             run = list(group)
@@ -210,8 +259,11 @@ class Ledger:
         """Pass an entry without commands, such as a configuration. Only `applied_index` changes."""
         self._advance(index)
 
-    def supply(self, read: RowsRead) -> None:
-        """Bring the rows that `apply` or `read` wanted. They count until other ones are asked for."""
+    def supply(self, read: RowsRead | BalancesRead) -> None:
+        """Bring the rows or the balances that `apply` or `read` wanted. Rows count until other ones are asked for."""
+        if isinstance(read, BalancesRead):
+            self._past.supply(read)
+            return
         self._supplied = read.wanted
         self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
 
@@ -294,53 +346,80 @@ class Ledger:
         """
         return self._changes.accounts_behind(ChangePosition(index, 0))
 
-    def prepare(self, query: Query) -> bool:
+    def prepare(self, query: Query, clock_ns: int | None = None) -> bool:
         """Do a part of the work that `read` would do first.
 
-        Return whether nothing is left of it. So a caller can do other things in between.
+        Return whether nothing is left of it. So a caller can do other things in between. `clock_ns` is the time that a
+        new entry would get, if that is known: a dry run decides its commands at that time.
         """
         if isinstance(query, GetBalance):  # the most frequent query
             return True
         if isinstance(query, (ListTransfers, ListChanges)):
             return self._history.prepare(query)
         if isinstance(query, ListAccounts):
-            return self._past_accounts.prepare(query) if query.at_index else self._accounts.prepare_page()
+            is_past = query.at_index or query.at_ns
+            return self._past_accounts.prepare(query, self.applied_index) if is_past else self._accounts.prepare_page()
+        if isinstance(query, ListHolds):
+            return prepare_holds(self._holds, self._accounts, query)
         if isinstance(query, DryRun):
-            return self._step_dry_run(query) is not None
-        return not isinstance(query, SumBalances) or self._sums.prepare(query, self.applied_index)
+            return self._step_dry_run(query, clock_ns or 0) is not None
+        if isinstance(query, SumBalances):
+            return self._sums.step(query, self.applied_index, self._time_at(clock_ns or 0)) is not None
+        return True
 
-    def read(self, query: Query) -> Answer | Wanted:
+    def read(self, query: Query, clock_ns: int = 0) -> Answer | Wanted:
         """Answer from the current state, or return what is needed from history files.
 
-        In the second case, `supply` the rows and read again, or call `filed_page`.
+        In the second case, `supply` what was read and read again, or call `filed_page`. The log's time stands still
+        while no entry is written. So holds and velocity limits are shown as of `clock_ns`, if that is later (K41).
         """
         match query:
             case GetBalance():
                 return self._accounts.find_balance(query.account) or NotFound()
             case GetTransfer(tx_id):
-                return self._read_row(tx_id)
+                is_header = bool(query.within) and self._is_header(tx_id)
+                return self._read_transaction(tx_id) if is_header else self._read_row(tx_id)
             case GetTransaction(tx_id):
                 return self._read_transaction(tx_id)
+            case GetHold(hold_id):
+                wanted = self._unread_by_read((hold_id,), range(0))
+                return wanted or find_hold(self._transfers, hold_id, self._time_at(clock_ns))
+            case ListHolds():
+                return holds_page(self._holds, self._accounts, query, self._time_at(clock_ns))
             case ListCurrencies():
                 return CurrenciesFound(self.currencies)
+            case ListClosedPeriods():
+                return ClosingsFound(self._periods.closings)
             case SumBalances():
-                return self._sums.take(query, self.applied_index)
+                return self._sums.take(query, self.applied_index, self._time_at(clock_ns))
             case DryRun():
                 while (result := self._step_dry_run(query)) is None:
                     pass
                 return result
             case GetAccount(account):
-                record = self._accounts.find(account)
+                record = self._accounts.find(account, self._time_at(clock_ns))
                 return NotFound() if record is None else AccountFound(record)
             case ListAccounts():
-                return self._past_accounts.page(query) if query.at_index else self._accounts.page(query)
+                if query.at_index or query.at_ns:
+                    return self._past_accounts.page(query, self.applied_index, self._time_at(clock_ns))
+                return self._accounts.page(query, self._time_at(clock_ns))
             case ListTransfers() | ListChanges():
                 return self._read_page(query)
+            case ReadBlocks():
+                return find_blocks(self._accounts, self._transfers, query, self._head())
             case _:
                 assert_never(query)
 
-    def _step_dry_run(self, query: DryRun) -> DryRunDone | RowsWanted | None:
-        return self._dry_runs.step(query, self.applied_index, self.last_time_ns, self._supplied)
+    def _time_at(self, clock_ns: int) -> TimeNs:
+        return TimeNs(max(self.last_time_ns, clock_ns))
+
+    def _step_dry_run(self, query: DryRun, clock_ns: int = 0) -> DryRunDone | RowsWanted | None:
+        return self._dry_runs.step(query, self.applied_index, self.last_time_ns, self._supplied, clock_ns)
+
+    def _is_header(self, tx_id: TxId) -> bool:
+        """Whether the header of a transaction has this id, as far as it is in memory or was read back."""
+        row = self._transfers.find_row(tx_id)
+        return row is not None and self._transfers.record_at(row).kind is LegKind.TRANSACTION
 
     def _read_row(self, tx_id: TxId) -> TransferFound | NotFound | RowsWanted:
         if (wanted := self._unread_by_read((tx_id,), range(0))) is not None:
@@ -380,10 +459,10 @@ class Ledger:
         """A mark that fits every position up to the applied index."""
         return mark_at(self._marks.bank, self.last_time_ns)
 
-    def filed_page(self, wanted: PageWanted | BalancesWanted, read: PageRead) -> Answer:
+    def filed_page(self, wanted: PageWanted | BlocksWanted, read: PageRead) -> Answer:
         """Return the page that the driver has read from history files."""
-        if isinstance(wanted, BalancesWanted):
-            return filed_accounts(wanted, read)
+        if isinstance(wanted, BlocksWanted):
+            return BlocksFound(wanted.head, read.first_row, filed=read.blocks)
         if wanted.after is not None:
             changes = self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
             return attrs.evolve(changes, mark=self._mark)
@@ -391,7 +470,12 @@ class Ledger:
 
     def freeze(self) -> FrozenState:
         """Return the current state. It stays the same while this ledger applies further entries."""
-        head = StateHead(
+        accounts = self._accounts
+        copies = (accounts.balances[:], accounts.settings.copy(), accounts.usages.copy(), self._holds.freeze())
+        return FrozenState(self._head(), *copies, accounts, self._openings, self._transfers)
+
+    def _head(self) -> StateHead:
+        return StateHead(
             applied_index=self.applied_index,
             last_time_ns=self.last_time_ns,
             digest=self.digest,
@@ -402,9 +486,10 @@ class Ledger:
             transfers=self.transfer_count,
             currencies=self.currencies,
             other_rows=self.other_row_count,
+            holds=self._holds.count,
+            holds_placed=self._holds.placed,
+            closings=self._periods.closings,
         )
-        balances, settings = self._accounts.balances.copy(), self._accounts.settings.copy()
-        return FrozenState(head, balances, settings, self._accounts, self._openings, self._transfers)
 
     def _apply_other(self, command: Command, recorder: Recorder) -> Outcome:
         match command:

@@ -1,58 +1,72 @@
 """The part of a ledger that certain commands need, as plain values.
 
-The outcome of a command depends only on the currencies, on the accounts that it names, and on what is recorded under
-its ids and under those of the transfers that it reverses. So an excerpt with these is enough to decide it (K37).
+The outcome of a command depends only on the currencies, the time, the closed period and the number of open holds, on
+the accounts and holds that it names, and on what is recorded under its ids and under those of the transfers that it
+reverses. So an excerpt with these is enough to decide it (K37).
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, TransferRecord
-from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, TxId, frozen
+from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, LegKind, TxId, frozen
 
 if TYPE_CHECKING:  # every client imports this module, and must not load the state of the ledger with it
+    from bankd.core.ledger.state.blocks import OpenHold, Usage
     from bankd.core.ledger.state.settings import Bounds
 
 Write = CreateAccount | SubmitTransfers | SubmitTransactions
-# An account's balance, the code of its currency ("" for the default one), its bounds and its packed labels. Thousands
-# are copied in one step, and a tuple is the fastest to make.
-AccountCopy = tuple[int, str, "Bounds", str]
+# An account's balance, the code of its currency ("" for the default one), its bounds, its packed labels, what is held
+# and incoming, and its velocity limits. Thousands are copied in one step, and a tuple is the fastest to make.
+AccountCopy = tuple[int, str, "Bounds", str, int, int, tuple["Usage", ...]]
+HoldCopy = tuple[AccountId, AccountId, "OpenHold"]  # with its source and its target, whose numbers in it mean nothing
 Opening = tuple[str, int, int, int]  # the fields of a `filed.RecordedRequest`
 
 LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg takes the place of so many transfers (K16)
 
-# Clients name the parts of an excerpt by keys. All but the first are followed by an id.
+# A dry run numbers its holds from here on. So they follow all real ones, also those that others place meanwhile.
+FIRST_DRY_HOLD: Final = 2**62
+
+# Clients name the parts of an excerpt by keys. All but the first are followed by an id. The first also stands for the
+# `Totals`, because clients of every age carry it.
 CURRENCIES_KEY: Final = "currencies"
 ACCOUNT_KEY: Final = "account "
 ROW_KEY: Final = "row "
 REQUEST_KEY: Final = "request "
+HOLD_KEY: Final = "hold "
 
 
 @attrs.define
 class Names:
-    """The accounts, the ids of rows, and the request ids that some commands name."""
+    """The accounts, the ids of rows, the request ids and the holds that some commands name."""
 
     accounts: set[AccountId] = attrs.field(factory=set)
     rows: set[TxId] = attrs.field(factory=set)
     requests: set[TxId] = attrs.field(factory=set)
+    holds: set[TxId] = attrs.field(factory=set)
 
     @classmethod
     def of_keys(cls, keys: Iterable[str]) -> "Names":
         """Return the names in these keys. Other texts are passed over."""
         keys = list(keys)
-        accounts, rows, requests = [
+        accounts, *others = [
             [key.removeprefix(prefix) for key in keys if key.startswith(prefix)]
-            for prefix in (ACCOUNT_KEY, ROW_KEY, REQUEST_KEY)
+            for prefix in (ACCOUNT_KEY, ROW_KEY, REQUEST_KEY, HOLD_KEY)
         ]
-        return cls(set(map(AccountId, accounts)), set(map(TxId, rows)), set(map(TxId, requests)))
+        return cls(set(map(AccountId, accounts)), *[set(map(TxId, ids)) for ids in others])
 
     def __len__(self) -> int:
-        return len(self.accounts) + len(self.rows) + len(self.requests)
+        return len(self.accounts) + len(self.rows) + len(self.requests) + len(self.holds)
 
     def as_keys(self) -> list[str]:
-        kinds = ((ACCOUNT_KEY, self.accounts), (ROW_KEY, self.rows), (REQUEST_KEY, self.requests))
+        kinds = (
+            (ACCOUNT_KEY, self.accounts),
+            (ROW_KEY, self.rows),
+            (REQUEST_KEY, self.requests),
+            (HOLD_KEY, self.holds),
+        )
         return [CURRENCIES_KEY, *[prefix + id_ for prefix, ids in kinds for id_ in ids]]
 
     def add(self, command: Write) -> None:
@@ -65,8 +79,12 @@ class Names:
         else:
             legs = [leg for transaction in command.transactions for leg in transaction.legs]
             self.accounts.update(filter(None, [account for leg in legs for account in (leg.source, leg.target)]))
-            self.rows.update(*[transaction.row_ids for transaction in command.transactions])
             self.rows.update([leg.values["reverses"] for leg in legs if "reverses" in leg.values])
+            self.holds.update([leg.values["hold"] for leg in legs if "hold" in leg.values])
+            for transaction in command.transactions:
+                self.rows.update(ids := transaction.row_ids)
+                of_legs = zip(ids[-len(transaction.legs) :], transaction.legs, strict=True)
+                self.holds.update([id_ for id_, leg in of_legs if leg.kind is LegKind.HOLD])
 
 
 @frozen
@@ -78,14 +96,30 @@ class RecordedRow:
     reversals: int = 0
 
 
+@attrs.frozen
+class Totals:
+    """The time at which commands are decided, and what the whole bank then has of holds (K42) and periods (K45)."""
+
+    time_ns: int = 0
+    next_hold: int = FIRST_DRY_HOLD  # its number
+    open_holds: int = 0
+    of_callers: Mapping[str, int] = attrs.field(factory=dict)  # how many of them the callers of the commands have
+    last_closed_day: str = ""
+
+
 @attrs.define
 class Excerpt:
-    """What a ledger has under some names. A name that is missing here does not exist."""
+    """What a ledger has under some names. A name that is missing here does not exist.
+
+    A hold that commands have ended is None, so that it overwrites the real one, which is still open.
+    """
 
     currencies: tuple[Currency, ...] = ()  # the default one first
     accounts: dict[AccountId, AccountCopy] = attrs.field(factory=dict)
     rows: dict[TxId, RecordedRow] = attrs.field(factory=dict)
     requests: dict[TxId, Opening] = attrs.field(factory=dict)
+    holds: dict[TxId, HoldCopy | None] = attrs.field(factory=dict)
+    totals: Totals = Totals()
 
     def overwrite(self, newer: "Excerpt", names: Names) -> None:
         """Take over what a newer excerpt has under these names. Currencies that only this one has stay."""
@@ -95,6 +129,12 @@ class Excerpt:
         self.accounts |= {id_: one for id_, one in newer.accounts.items() if id_ in names.accounts}
         self.rows |= {id_: one for id_, one in newer.rows.items() if id_ in names.rows}
         self.requests |= {id_: one for id_, one in newer.requests.items() if id_ in names.requests}
+        self.holds |= {id_: one for id_, one in newer.holds.items() if id_ in names.holds}
+        if newer.totals.time_ns:  # older programs carry none
+            of_callers = {**self.totals.of_callers, **newer.totals.of_callers}
+            time_ns = max(self.totals.time_ns, newer.totals.time_ns)
+            day = max(self.totals.last_closed_day, newer.totals.last_closed_day)
+            self.totals = attrs.evolve(newer.totals, time_ns=time_ns, of_callers=of_callers, last_closed_day=day)
 
 
 def weight(command: Write) -> int:

@@ -9,6 +9,7 @@ Files know accounts by number. So in a `FiledTransfer` the ids of source and tar
 in (`Transfers.complete`), except in a refused row that lacks a number, where the file has both ids.
 """
 
+from array import array
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import Final, Protocol
@@ -16,7 +17,8 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.queries import AccountsPage, ChangePosition, ListTransfers
+from bankd.core.ledger.queries import ChangePosition, ListTransfers, Moment
+from bankd.core.ledger.state.blocks import StateHead
 from bankd.types import LogIndex
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
@@ -94,7 +96,8 @@ class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
     filed: Filed
-    # The log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too.
+    # The log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too,
+    # and the rows that captured, released or expired these holds.
     entries: range
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
@@ -129,17 +132,30 @@ class PageWanted:
     openings: int = 0  # how many changes of the entry at this position are no transfers; they come first
 
 
-@attrs.frozen
+@attrs.frozen(eq=False)
 class BalancesWanted:
-    """A page of accounts as of a log index.
+    """The balances of all accounts, one file nearer to a moment in the files. The answer is a `BalancesRead`."""
 
-    The answer is a `PageRead` without transfers, with a balance for each account.
-    """
+    moment: Moment
+    balances: "array[int]"  # by account number; they must not be changed
+    row: int  # they are those before this row, which may come before or after the moment
 
-    page: AccountsPage  # with what the accounts held before row `end`
-    numbers: tuple[int, ...]  # of these accounts
-    at_index: int
-    end: int
+
+@attrs.frozen(eq=False)
+class BalancesRead:
+    wanted: BalancesWanted
+    balances: "array[int]"
+    row: int  # they are those before this row
+    goal: int  # the first row that was recorded after the moment
+    goal_index: int  # the log index of that row
+
+
+@attrs.frozen
+class BlocksWanted:
+    """Some stored blocks, from the one that has this row on. The answer is a `PageRead` with nothing but `blocks`."""
+
+    head: StateHead
+    row: int
 
 
 @attrs.frozen
@@ -155,6 +171,9 @@ class PageRead:
     # the page, with the log index of the last row before that.
     places: tuple[int, ...] = ()
     behind: tuple[LogIndex, int] | None = None
+    blocks: tuple[bytes, ...] = ()
+    first_row: int = 0  # of `blocks`
 
 
-Wanted = RowsWanted | PageWanted | BalancesWanted
+HistoryResult = RowsRead | PageRead | BalancesRead
+Wanted = RowsWanted | PageWanted | BalancesWanted | BlocksWanted

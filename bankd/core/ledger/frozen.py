@@ -1,34 +1,48 @@
 """The state of a ledger at one log index, as the blocks that a snapshot stores. `restore` makes a ledger of them."""
 
-from collections.abc import Iterator
+from array import array
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 
 import attrs
 
 from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.state.accounts import Accounts
-from bankd.core.ledger.state.blocks import ROWS_MAX, Block, EntryRows, RequestRows, StateHead, TransferRows
+from bankd.core.ledger.state.blocks import (
+    ROWS_MAX,
+    Block,
+    EntryRows,
+    HoldRows,
+    OpenHold,
+    RequestRows,
+    StateHead,
+    TransferRows,
+)
 from bankd.core.ledger.state.settings import Settings
 from bankd.core.ledger.state.transfers import Transfers
+from bankd.core.ledger.state.usages import Usages
 
 
 @attrs.frozen(eq=False)
 class FrozenState:
     """The state at one log index, which stays the same while the ledger applies further entries.
 
-    Only the balances are copied, and the settings when they change. All other columns only grow, so they are shared,
-    and only the rows that `head` counts may be read. The cost does not depend on the number of transfers.
+    Only the balances and the usages of velocity limits are copied, and the settings and the holds when they change.
+    All other columns only grow, so they are shared, and only the rows that `head` counts may be read. The cost does not
+    depend on the number of transfers.
 
     Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
     whole files. So the ledger must not forget rows meanwhile.
 
-    Limits: the copy takes a few milliseconds for each 100,000 accounts. While a frozen state exists, an account takes
-    8 bytes more, and 32 more if its balance has changed since.
+    Limits: while a frozen state exists, an account takes 8 bytes more.
     """
 
     head: StateHead
-    _balances: list[int]
+    _balances: "array[int]"
     _settings: Settings
+    _usages: Mapping[int, Usages]
+    holds: Iterable[OpenHold]  # in the order of their ids
     _accounts: Accounts
     _openings: Openings
     _transfers: Transfers
@@ -65,12 +79,12 @@ class FrozenState:
         """Return the runs of these rows. The first one begins with row `begin`."""
         return self._transfers.runs.rows(begin, end, end - begin)[0]
 
-    def first_balance(self, number: int) -> int:
-        """Return what an account held before `first_row`, or its opening balance if it was opened later."""
-        return self._transfers.first_balance(number)
+    def first_balances(self) -> "array[int]":
+        """Return by number what each account held before `first_row`, or its opening balance if it was opened later."""
+        return self._transfers.first_balances_of(self.head.accounts + 1)
 
     def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
-        """Yield the head and the blocks of `state.blocks`. Making one block takes 0.1 ms or less.
+        """Yield the head and the blocks of `state.blocks`. Making one block takes less than 1 ms.
 
         `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
         blocks. Each call begins with the head again.
@@ -80,7 +94,7 @@ class FrozenState:
         row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
         yield attrs.evolve(self.head, entries=runs.count(row, end))
         for first, behind in _cuts(0, self.head.accounts):
-            yield self._accounts.rows(first, behind, self._balances, self._settings)
+            yield self._accounts.rows(first, behind, self._balances, self._settings, self._usages)
         for first, behind in _cuts(0 if filed is None else filed.requests, self.head.requests):
             yield self._openings.rows(first, behind)
         while row < end:
@@ -88,6 +102,9 @@ class FrozenState:
             yield entries
         for first, behind in _cuts(begin, end):
             yield self._transfers.rows(first, behind)
+        holds = iter(self.holds)
+        while some := list(islice(holds, ROWS_MAX)):
+            yield HoldRows(some)
 
 
 def _cuts(begin: int, end: int) -> Iterator[tuple[int, int]]:

@@ -1,4 +1,4 @@
-"""Check transactions without any state (K16, K23, K27 to K33), as `validation` checks transfers.
+"""Check transactions without any state (K16, K23, K27 to K33, K38 to K45), as `validation` checks transfers.
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
@@ -6,13 +6,15 @@ transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"
 
 from collections.abc import Mapping, Sequence, Set
 from functools import lru_cache
+from itertools import starmap
 from typing import Any, Final
 
 import attrs
 
 from bankd.core.columns import STORED, Values
+from bankd.core.days import FIRST_DAY
 from bankd.core.labels import KEY_END, PAIR_END
-from bankd.core.ledger.commands import Leg, SubmitTransactions, SubmitTransfers, Transaction
+from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, SubmitTransfers, Transaction
 from bankd.core.ledger.validation import (
     BATCH_EMPTY,
     BATCH_TOO_LARGE,
@@ -27,6 +29,7 @@ from bankd.core.ledger.validation import (
     validate_pair,
     validate_tx_id,
     validate_value,
+    values_well_formed,
 )
 from bankd.errors import Refusal
 from bankd.types import (
@@ -47,7 +50,7 @@ HEADER_ID_BYTES_MAX: Final = ID_BYTES_MAX - len(f"#{LEGS_MAX}")  # so that the i
 _RECENT_CHARS_MAX: Final = 256
 _OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
 _OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
-_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels"})
+_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity"})
 _CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
 _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
     LegKind.TRANSFER: _OF_EVERY_LEG | {"currency", "reverses", "up_to", "sweep", "force"},
@@ -55,7 +58,12 @@ _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
     LegKind.UPDATE: _OF_EVERY_LEG | _SETTINGS,
     LegKind.CHECK: _OF_EVERY_LEG | _CONDITIONS,
     LegKind.CURRENCY: _OF_EVERY_LEG | {"currency", "exponent", "is_default"},
+    LegKind.HOLD: _OF_EVERY_LEG | {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
+    LegKind.CAPTURE: _OF_EVERY_LEG | {"currency", "hold", "rest", "keep_open", "force"},
+    LegKind.RELEASE: _OF_EVERY_LEG | {"currency", "hold", "rest"},
+    LegKind.CLOSE_PERIOD: _OF_EVERY_LEG | {"last_day"},
 }
+_NAME_A_HOLD: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
 
 
@@ -92,20 +100,40 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
 
 
 def _are_plain_and_valid(transactions: Sequence[Transaction]) -> bool:
-    """Whether these transactions are valid, and have only transfers without optional values.
+    """Whether these transactions are valid, have no labels, and have only legs between two accounts.
 
     That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
     """
     legs = [leg for transaction in transactions for leg in transaction.legs]
-    if not all(1 <= len(one.legs) <= LEGS_MAX and not one.values for one in transactions):
+    if not all(1 <= len(one.legs) <= LEGS_MAX for one in transactions):
         return False
-    if not all(leg.kind is _TRANSFER and not leg.values for leg in legs):
+    shapes = {(leg.kind, *leg.values) for leg in legs if leg.values or leg.kind is not _TRANSFER}
+    common = [one.values for one in transactions if one.values]
+    if not (all(starmap(_is_plain_shape, shapes)) and all(map(_OF_EVERY_LEG.issuperset, common))):
         return False
     tx_ids = [transaction.tx_id for transaction in transactions]
-    sources, targets, amounts = [leg.source for leg in legs], [leg.target for leg in legs], [leg.amount for leg in legs]
-    return texts_well_formed(tx_ids, HEADER_ID_BYTES_MAX) and rows_well_formed(
-        SubmitTransfers(tx_ids, sources, targets, amounts)
+    sources, targets = [leg.source for leg in legs], [leg.target for leg in legs]
+    amounts = [
+        int(leg.amount == 0) if "rest" in leg.values else leg.amount for leg in legs
+    ]  # with `rest`, only 0 passes
+    return (
+        texts_well_formed(tx_ids, HEADER_ID_BYTES_MAX)
+        and rows_well_formed(SubmitTransfers(tx_ids, sources, targets, amounts))
+        and _are_valid_values([*common, *[leg.values for leg in legs if leg.values]])
     )
+
+
+@lru_cache(maxsize=256)
+def _is_plain_shape(kind: LegKind, *names: str) -> bool:
+    """Whether a leg between two accounts may have these fields together."""
+    fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names)
+    return fits and not _contradiction(kind, dict.fromkeys(names, 1))
+
+
+def _are_valid_values(rows: Sequence[Values]) -> bool:
+    """Whether all these values are valid, and none is 0 or empty."""
+    columns = {name: [row[name] for row in rows if name in row] for name in set().union(*rows)}
+    return all(all(column) and values_well_formed(STORED[name], column) for name, column in columns.items())
 
 
 def validate_transaction(transaction: Transaction) -> Refusal | None:
@@ -133,7 +161,7 @@ def validate_transaction(transaction: Transaction) -> Refusal | None:
 
 
 def _accounts_of(leg: Leg) -> tuple[str, ...]:
-    if leg.kind is _TRANSFER:
+    if leg.kind in WITH_TWO_ACCOUNTS:
         return leg.source, leg.target
     return (leg.source,) if leg.kind in (LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK) else ()
 
@@ -144,13 +172,16 @@ def _validate_accounts(leg: Leg) -> Refusal | None:
 
 def _validate_leg(leg: Leg) -> Refusal | None:
     kind, values = leg.kind, leg.values
-    if kind is _TRANSFER:
-        refusal = validate_amount(leg.amount) or validate_pair(leg.source, leg.target)
-        if refusal is not None or not values:
+    if kind in WITH_TWO_ACCOUNTS:
+        if "rest" in values and leg.amount:
+            return refuse(LEG_INVALID, "a leg has an amount or rest, not both")
+        refusal = None if "rest" in values else validate_amount(leg.amount)
+        refusal = refusal or validate_pair(leg.source, leg.target, kind)
+        if refusal is not None or not (values or kind in _NAME_A_HOLD):
             return refusal
     elif kind not in _FIELDS:
         return refuse(LEG_INVALID, f"a leg must have one of the kinds {', '.join(_FIELDS)}")
-    elif leg.target or leg.amount or (leg.source and kind is LegKind.CURRENCY):
+    elif leg.target or leg.amount or (leg.source and not _accounts_of(leg)):
         return refuse(LEG_INVALID, f"a leg of the kind {kind} moves no money")
     refusal = _validate_values(values, _FIELDS[kind], "this kind of leg", may_remove=kind is LegKind.UPDATE)
     fault = refusal is None and _contradiction(kind, values)
@@ -187,14 +218,24 @@ def _contradiction(kind: LegKind, values: Values) -> str:
         return "up_to cannot be combined with force or with a reversal"
     if "sweep" in values and "up_to" not in values:
         return "sweep needs up_to"
+    if kind in _NAME_A_HOLD and "hold" not in values:
+        return f"a {kind} must name its hold"
+    if "rest" in values and "keep_open" in values:
+        return "keep_open needs an amount: a capture of the rest leaves nothing"
+    if "expires_in_ms" in values and "never_expires" in values:
+        return "a hold has expires_in_ms or never_expires, not both"
+    if values.get("expires_in_ms") == 0:
+        return "expires_in_ms must be 1 or more; for a hold without an end, set never_expires"
     if values.get("floor", NO_FLOOR) > values.get("ceiling", NO_CEILING):
         return "the floor is above the ceiling"
     if kind is LegKind.UPDATE and _SETTINGS.isdisjoint(values):
-        return "an update must name a floor, a ceiling, a state or a label"
+        return "an update must name a floor, a ceiling, a state, a label or velocity limits"
     if kind is LegKind.CHECK and _CONDITIONS.isdisjoint(values):
         return "a check must name a least or a greatest balance or available amount"
     if kind is LegKind.CURRENCY and not ("currency" in values and "exponent" in values):
         return "a currency needs a code and an exponent"
+    if kind is LegKind.CLOSE_PERIOD and values.get("last_day", "") < FIRST_DAY:
+        return f"a period needs its last day, which is {FIRST_DAY} or later"
     if "is_default" in values and values["exponent"] != DEFAULT_CURRENCY.exponent:
         return f"the default currency keeps the exponent {DEFAULT_CURRENCY.exponent}, because balances are stored in it"
     return ""

@@ -7,20 +7,36 @@ The work is done in steps of a few milliseconds. A node does other things betwee
 once (`finish`).
 """
 
+from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from typing import Any, Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.core.ledger.commands import Command, Outcome, TransactionsDone, TransfersDone
-from bankd.core.ledger.excerpt import AccountCopy, Excerpt, Names, Opening, RecordedRow, Write, slices, weight
+from bankd.core.ledger.commands import Closing, Command, Outcome, TransactionsDone, TransfersDone
+from bankd.core.ledger.excerpt import (
+    AccountCopy,
+    Excerpt,
+    HoldCopy,
+    Names,
+    Opening,
+    RecordedRow,
+    Totals,
+    Write,
+    slices,
+    weight,
+)
 from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowsWanted
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.holds import Holds
+from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.read_back import ReadBack
 from bankd.core.ledger.state.transfer_index import TransferIndex
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, Transfers
+from bankd.core.ledger.state.usages import Usages, given_back
 from bankd.types import OPENING_ACCOUNT, AccountId, LogIndex, TimeNs, TxId
 
 T = TypeVar("T")
@@ -50,15 +66,35 @@ class State:
     accounts: Accounts
     transfers: Transfers
     openings: Openings
+    holds: Holds
+    periods: Periods
 
     def copy_accounts(self, numbers: Iterable[int], gains: Mapping[int, int]) -> dict[AccountId, AccountCopy]:
         """Copy the accounts with these numbers. `gains` has what to add to the balances of some."""
         ids, balances, settings = self.accounts.ids, self.accounts.balances, self.accounts.settings
         codes = ["", *[currency.code for currency in self.accounts.currencies.by_number[1:]]]
         currencies, bounds, labels = settings.currencies, settings.bounds, settings.labels
+        held, incoming, usages = self.accounts.held, self.accounts.incoming, self.accounts.usages
         return {
-            ids[at]: (balances[at] + gains.get(at, 0), codes[currencies[at]], bounds[at], labels[at]) for at in numbers
+            ids[at]: (
+                balances[at] + gains.get(at, 0),
+                codes[currencies[at]],
+                bounds[at],
+                labels[at],
+                held[at],
+                incoming[at],
+                usages.get(at, ()),
+            )
+            for at in numbers
         }
+
+    def copy_holds(self, holds: Iterable[OpenHold | None]) -> dict[TxId, HoldCopy]:
+        ids = self.accounts.ids
+        return {hold.hold_id: (ids[hold.source], ids[hold.target], hold) for hold in holds if hold is not None}
+
+    def copy_totals(self, index: int, time_ns: int, next_hold: int, callers: Iterable[str]) -> Totals:
+        of_callers = {name: self.holds.of_caller[name] for name in callers}
+        return Totals(time_ns, next_hold, self.holds.count, of_callers, self.periods.last_day_at(index))
 
     def numbers(self, accounts: Iterable[AccountId]) -> list[int]:
         """Return the numbers of those of the accounts that exist."""
@@ -85,14 +121,20 @@ class State:
 
 
 def decide(
-    make_ledger: MakeLedger, excerpt: Excerpt, index: LogIndex, time_ns: TimeNs, commands: Sequence[Write], keep: Names
+    make_ledger: MakeLedger, excerpt: Excerpt, index: LogIndex, commands: Sequence[Write], keep: Names
 ) -> Steps[tuple[list[Outcome], Excerpt]]:
     """Decide valid commands as if they were the entry after `index`, in a ledger that has nothing but the excerpt.
 
-    Return their outcomes, and what the ledger then has under the names in `keep`.
+    Like every entry, it first ends the holds that are due. Return the outcomes, and what the ledger then has
+    under the names in `keep`.
     """
     state = yield from _restore(excerpt)
-    ledger = make_ledger(accounts=state.accounts, transfers=state.transfers, openings=state.openings)
+    ended = dict.fromkeys((yield from _restore_holds(state, excerpt)))  # unless they are still open afterwards
+    ledger, time_ns = make_ledger(**attrs.asdict(state, recurse=False)), TimeNs(excerpt.totals.time_ns)
+    if state.holds.count_due(time_ns):
+        ledger.applied_index = index
+        ledger.apply(LogIndex(index + 1), time_ns, [])
+        yield
     outcomes: list[Outcome] = []
     work = 0
     for command in commands:
@@ -109,6 +151,9 @@ def decide(
     filed = state.transfers.read_back
     kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), {}))
     kept.requests.update(state.copy_requests(keep.requests, filed, index + 1))
+    kept.totals = state.copy_totals(index + 1, time_ns, state.holds.placed, excerpt.totals.of_callers)
+    holds = excerpt.holds | ended | state.copy_holds(map(state.holds.find, keep.holds))
+    kept.holds = {id_: holds[id_] for id_ in keep.holds if id_ in holds}
     for ids in cut(keep.rows, STEP_ROWS):
         kept.rows.update(state.copy_rows(ids, filed, len(state.transfers)))
         yield
@@ -132,16 +177,19 @@ def cut(items: Iterable[T], size: int) -> Iterator[list[T]]:
 
 
 def _restore(excerpt: Excerpt) -> Steps[State]:
-    accounts = Accounts()
+    accounts = Accounts(large_batch_rows=2**63)  # no batch is large, because a client may have no numpy
     accounts.currencies.replace(excerpt.currencies)
     accounts.open(_OTHER_ACCOUNT, 0, LogIndex(0), TimeNs(0))
     for some in cut(excerpt.accounts.items(), STEP_ACCOUNTS):
-        for account, (balance, code, bounds, labels) in some:
+        for account, (balance, code, bounds, labels, held, incoming, usages) in some:
             if account == OPENING_ACCOUNT:
                 accounts.balances[OPENING_NUMBER] = balance
             else:
                 accounts.open(account, 0, LogIndex(0), TimeNs(0), accounts.currencies.numbers[code], bounds, labels)
                 accounts.balances[-1] = balance
+                if held or incoming or usages:
+                    accounts.held[-1], accounts.incoming[-1] = held, incoming
+                    accounts.set_usages(len(accounts.ids) - 1, usages)
         yield
     number_of, other = accounts.numbers.get, accounts.numbers[_OTHER_ACCOUNT]
     rows: list[FiledTransfer] = []
@@ -160,7 +208,43 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
         {tx_id: (row.returned, row.reversals) for tx_id, row in excerpt.rows.items() if row.reversals},
         {request_id: RecordedRequest(*fields) for request_id, fields in excerpt.requests.items()},
     )
-    return State(accounts, transfers, Openings(accounts))
+    day = excerpt.totals.last_closed_day
+    periods = Periods((Closing(day, LogIndex(0), TimeNs(0)),) if day else ())
+    return State(accounts, transfers, Openings(accounts), Holds(accounts), periods)
+
+
+def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
+    """Add the holds that the accounts of the excerpt count already, and return their ids.
+
+    Other holds are left out, and so are not open. No command names both of their accounts, or they were placed after
+    the moment of a carried account.
+    """
+    accounts, holds, totals, added = state.accounts, state.holds, excerpt.totals, list[TxId]()
+    held, incoming, usages = accounts.held[:], accounts.incoming[:], dict(accounts.usages)  # what no added hold has
+    for some in cut(filter(None, excerpt.holds.values()), STEP_ROWS):
+        for source_id, target_id, hold in some:
+            source, target = [accounts.numbers.get(id_, NO_ACCOUNT) for id_ in (source_id, target_id)]
+            left = {
+                number: given_back(usages[number], direction, hold.number, hold.held, not hold.captured, totals.time_ns)
+                for number, direction, counts in ((source, "out", hold.counts_out), (target, "in", hold.counts_in))
+                if counts and number in usages
+            }
+            is_counted = hold.held <= min(held[source], incoming[target]) and not any(map(_is_negative, left.values()))
+            if is_counted and hold.number < totals.next_hold and holds.can_add(hold):
+                held[source] -= hold.held
+                incoming[target] -= hold.held
+                usages |= left
+                accounts.reserve(source, target, -hold.held)
+                holds.add(hold._replace(source=source, target=target))
+                added.append(hold.hold_id)
+        yield
+    holds.placed, holds.count = totals.next_hold, max(holds.count, totals.open_holds)
+    holds.of_caller |= Counter(totals.of_callers)  # the greater of both
+    return added
+
+
+def _is_negative(usages: Usages) -> bool:
+    return any(min(usage.amount, usage.payments) < 0 for usage in usages)
 
 
 def _join(parts: Sequence[Any]) -> Outcome:

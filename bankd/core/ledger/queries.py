@@ -1,16 +1,21 @@
 """The reads that the ledger answers, and their answers, as plain values.
 
 The replica decides how fresh the state must be, and when a query may run.
+
+No client sends `within`. A node sets it to the read prefixes of a tenant (reads/within.py); empty: the reader sees all.
 """
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import attrs
 
-from bankd.core.ledger.commands import AccountRecord, Outcome, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, Outcome, TransferRecord
 from bankd.core.ledger.excerpt import Excerpt, Names, Write
 from bankd.types import DEFAULT_CURRENCY, AccountId, Currency, LegKind, LogIndex, TxId, frozen
+
+if TYPE_CHECKING:
+    from bankd.core.ledger.state.blocks import Block, StateHead  # Clients start faster without it.
 
 
 @frozen
@@ -21,6 +26,7 @@ class GetBalance:
 @attrs.frozen
 class GetTransfer:
     tx_id: TxId
+    within: tuple[str, ...] = ()  # With it, the header of a transaction is found together with its legs.
 
 
 @attrs.frozen
@@ -29,8 +35,37 @@ class GetTransaction:
 
 
 @attrs.frozen
+class GetHold:
+    hold_id: TxId
+
+
+@attrs.frozen
+class ListHolds:
+    """The holds that have not ended and whose ids follow `after` in byte order, at most `limit` (1 to 1,000)."""
+
+    account: AccountId | None = None  # their source or their target; None: any
+    after: str = ""
+    limit: int = 100
+    within: tuple[str, ...] = ()
+    progress: dict[str, Any] = attrs.field(init=False, factory=dict, repr=False, eq=False)  # belongs to `reads.holds`
+
+
+@attrs.frozen
 class ListCurrencies:
     pass
+
+
+@attrs.frozen
+class ListClosedPeriods:
+    pass
+
+
+@attrs.frozen
+class Moment:
+    """A moment of the bank's past. A log entry counts if it meets both conditions (K48)."""
+
+    index: int = 0  # up to this log index; 0: any
+    time_ns: int = 0  # recorded before this time; 0: any
 
 
 @attrs.frozen(eq=False)  # equal questions must not share a sum, because the later one may need a later state
@@ -40,6 +75,9 @@ class SumBalances:
     prefix: str = ""
     labels: str = ""
     system: bool = False
+    at_index: int = 0
+    at_ns: int = 0
+    within: tuple[str, ...] = ()
 
 
 @attrs.frozen(eq=False)  # as for sums
@@ -51,6 +89,7 @@ class DryRun:
     carried: Excerpt = attrs.Factory(Excerpt)  # what earlier commands of the same run have left
     keep: Names = attrs.Factory(Names)  # what later ones will need
     is_denied: bool = False  # the caller may not send one of the commands
+    within: tuple[str, ...] = ()
     progress: dict[str, Any] = attrs.field(init=False, factory=dict, repr=False)  # belongs to `reads.dry_runs`
 
 
@@ -69,6 +108,8 @@ class ListAccounts:
     at_index: int = 0  # as they were right after this log index; 0: as they are
     prefix: str = ""  # of their ids
     labels: str = ""  # that they have now, packed (`core.labels`)
+    at_ns: int = 0  # as they were right before this time, without settings and holds; 0: no such condition
+    within: tuple[str, ...] = ()
 
 
 @attrs.frozen
@@ -105,10 +146,12 @@ class ListTransfers:
     limit: int = 100
     position: Position | None = None  # None: the first page
     mark: Mark | None = None  # that came with the position
-    kinds: tuple[LegKind, ...] = ()  # empty: only transfers
+    kinds: tuple[LegKind, ...] = ()  # empty: PAYMENT_KINDS
     reference: str = ""  # exactly this one
     value_date_min: str = ""  # with either, only rows that have a value date
     value_date_max: str = ""
+    caller: str = ""  # only rows that the caller of this name sent
+    within: tuple[str, ...] = ()
 
 
 @attrs.frozen(order=True)
@@ -130,20 +173,32 @@ class ListChanges:
     account: AccountId | None = None  # None: of any
     limit: int = 100
     mark: Mark | None = None  # that came with `after`
-    kinds: tuple[LegKind, ...] = ()  # of rows; empty: only transfers
+    kinds: tuple[LegKind, ...] = ()  # of rows; empty: PAYMENT_KINDS
+
+
+@frozen
+class ReadBlocks:
+    """Some blocks of accounts, or else of rows, from the one with the number `first` on. Both count from 0."""
+
+    of_accounts: bool
+    first: int
 
 
 Query = (
     GetBalance
     | GetTransfer
     | GetTransaction
+    | GetHold
+    | ListHolds
     | ListCurrencies
+    | ListClosedPeriods
     | SumBalances
     | DryRun
     | GetAccount
     | ListAccounts
     | ListTransfers
     | ListChanges
+    | ReadBlocks
 )
 
 
@@ -151,6 +206,9 @@ Query = (
 class BalanceFound:
     balance: int
     currency: Currency = DEFAULT_CURRENCY
+    held: int = 0
+    incoming: int = 0
+    floor: int = 0
 
 
 @attrs.frozen
@@ -164,8 +222,26 @@ class TransactionFound:
 
 
 @attrs.frozen
+class HoldFound:
+    record: HoldRecord
+    rows: tuple[TransferRecord, ...]  # its own, and then those that changed it
+
+
+@attrs.frozen
+class HoldsPage:
+    records: tuple[HoldRecord, ...]
+    next_after: str  # empty: this is the last page. Otherwise it may be short, or empty
+    holds_read: int = attrs.field(default=0, eq=False)  # to estimate the time that it took
+
+
+@attrs.frozen
 class CurrenciesFound:
     currencies: tuple[Currency, ...]  # the default one first
+
+
+@attrs.frozen
+class ClosingsFound:
+    closings: tuple[Closing, ...]  # the oldest first
 
 
 @attrs.frozen
@@ -173,6 +249,9 @@ class BalanceSum:
     currency: Currency
     balance: int  # may pass 64 bits
     accounts: int
+    held: int = 0  # these two are 0 for a past moment, because they are not known
+    incoming: int = 0
+    positive: int | None = None  # for a past moment: the sum of the balances above 0
 
 
 @attrs.frozen
@@ -181,6 +260,7 @@ class SumsFound:
 
     sums: tuple[BalanceSum, ...]
     index: LogIndex
+    provisional: bool = False  # `at_ns` has not come yet
 
 
 @attrs.frozen
@@ -202,6 +282,9 @@ class AccountsPage:
     records: tuple[AccountRecord, ...]
     more: bool
     next_after: str = ""  # with `at_index` or labels, if more follow: the next `after`. This page may be empty
+    holds_index: int = 0  # with `at_index`: the later log index of `held` and `incoming`, if those of then are unknown
+    index: int | None = None  # with `at_ns`: the last log entry that counts
+    provisional: bool = False  # `at_ns` has not come yet
 
 
 @attrs.frozen
@@ -238,6 +321,16 @@ class ChangesPage:
     mark: Mark | None = attrs.field(default=None, eq=False)  # of `position`
 
 
+@frozen
+class BlocksFound:
+    """Consecutive accounts or rows, of which the first has the number `first`. There are none behind the last one."""
+
+    head: "StateHead"
+    first: int  # Blocks from files may begin before the row that was asked for.
+    parts: "tuple[tuple[Block, ...], ...]" = ()  # each has AccountRows, or EntryRows and their TransferRows
+    filed: tuple[bytes, ...] = ()  # or else blocks of a history file, as they are stored
+
+
 @attrs.frozen
 class NotFound:
     """The state has no such account or transfer."""
@@ -252,13 +345,28 @@ Answer = (
     BalanceFound
     | TransferFound
     | TransactionFound
+    | HoldFound
+    | HoldsPage
     | CurrenciesFound
+    | ClosingsFound
     | SumsFound
     | DryRunDone
     | AccountFound
     | AccountsPage
     | TransfersPage
     | ChangesPage
+    | BlocksFound
     | NotFound
     | OtherHistory
 )
+
+
+def selected_prefixes(prefix: str, within: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the prefixes of the ids that begin with `prefix` and are within these, or any if there are none.
+
+    They are in byte order, and no id begins with two of them.
+    """
+    if not within or prefix.startswith(within):
+        return (prefix,)
+    narrower = {one for one in within if one.startswith(prefix)}
+    return tuple(sorted(one for one in narrower if not one.startswith(tuple(narrower - {one}))))

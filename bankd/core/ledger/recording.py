@@ -10,7 +10,10 @@ from bankd.core.columns import REQUIRED, STORED, Values
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import TransferRows
+from bankd.core.ledger.state.holds import Holds
+from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
+from bankd.core.ledger.state.usages import describe
 from bankd.types import AccountId, LegKind, LogIndex, TimeNs
 
 
@@ -20,35 +23,52 @@ class Recorder:
 
     accounts: Accounts
     transfers: Transfers
+    holds: Holds
+    periods: Periods
     index: LogIndex
     time_ns: TimeNs
     trace: list[bytes]
     leg_work: int = 0  # the legs in the entry so far, and their values, which take about as long each
 
     def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
-        """Record rows whose ids were just added. Add them to the digest, and the new balance of each account in them.
+        """Record rows whose ids were just added. Add them to the digest, and what they changed in their accounts.
 
-        `sources` and `targets` are those of the rows as lists, which are faster to read than arrays.
+        `sources` and `targets` are those of the rows. For a few rows they are lists, which are faster to read.
 
         No id or text contains the NUL that separates them (K5). The appliers add the outcomes. `available` is left out,
         because it follows from the rest.
         """
         self.transfers.record(rows, self.index, self.time_ns)
-        balances, column = self.accounts.balances, f"{len(sources)}q"  # `pack` takes half the time of an array
+        accounts, column = self.accounts, f"{len(sources)}q"  # `pack` takes half the time of an array
+        if len(sources) >= accounts.large_batch_rows:
+            of_sources, of_targets = map(accounts.arrays.packed_balances, (rows.sources, rows.targets))
+        else:
+            balances = accounts.balances
+            of_sources = pack(column, *[balances[number] for number in sources])
+            of_targets = pack(column, *[balances[number] for number in targets])
         self.trace += (
             "\0".join(rows.ids).encode(),
             rows.sources.tobytes(),
             rows.targets.tobytes(),
             rows.amounts.tobytes(),
             "\0".join(chain.from_iterable(rows.unknown_pairs)).encode(),
-            pack(column, *[balances[number] for number in sources]),
-            pack(column, *[balances[number] for number in targets]),
+            of_sources,
+            of_targets,
         )
         # A column without values adds nothing, so that the digest equals that of the programs that do not know it.
         for name in filter(rows.optional.__contains__, STORED) if rows.optional else ():
             label = STORED[name].digest_label
             joined = "\0".join([f"{row} {value}" for row, value in rows.optional[name].items()]).encode()
             self.trace += (label, joined) if label else (joined,)
+        if rows.optional and "held" in rows.optional:
+            held, incoming = accounts.held, accounts.incoming
+            self.trace += (
+                pack(column, *[held[number] for number in sources]),
+                pack(column, *[incoming[number] for number in targets]),
+                pack("2q", self.holds.count, self.holds.placed),
+            )
+        if usages := accounts.usages:
+            self.trace += [describe(usages[number]) for number in sorted(usages.keys() & chain(sources, targets))]
 
 
 def differing_fields(
@@ -58,7 +78,8 @@ def differing_fields(
 
     `default_code` is the code that the default currency has at the place of the retry.
     """
-    recorded = (first.tx_id, first.source, first.target, first.optional.get("asked", first.amount))
+    named = 0 if "rest" in first.optional else first.optional.get("asked", first.amount)
+    recorded = (first.tx_id, first.source, first.target, named)
     sent = (first.tx_id, source, target, amount)
     if recorded == sent and first.optional == values:
         return ()

@@ -30,6 +30,7 @@ from bankd.core.ledger.block_validation import (
     verify_accounts,
     verify_entries,
     verify_head,
+    verify_holds,
     verify_requests,
     verify_transfers,
 )
@@ -41,12 +42,15 @@ from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
     EntryRows,
+    HoldRows,
     RequestRows,
     StateHead,
     StateInvalid,
     TransferRows,
 )
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
+from bankd.core.ledger.state.holds import Holds
+from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import BALANCE_MAX, BALANCE_MIN
 
@@ -62,6 +66,8 @@ class LedgerBuilder:
     _accounts: Accounts = attrs.field(init=False, factory=Accounts)
     _transfers: Transfers = attrs.field(init=False)
     _openings: Openings = attrs.field(init=False)
+    _holds: Holds = attrs.field(init=False)
+    _last_hold_id: str = attrs.field(init=False, default="")
     _sums: Counter[int] = attrs.field(init=False, factory=Counter)  # of the balances, by currency
     _openings_sum: int = attrs.field(init=False, default=0)
     _last_opened: Moment = attrs.field(init=False, default=NO_MOMENT)
@@ -71,6 +77,7 @@ class LedgerBuilder:
 
     def __attrs_post_init__(self) -> None:
         self._transfers = Transfers(self._accounts, self._filed)
+        self._holds = Holds(self._accounts)
         self._openings = Openings(self._accounts, 0 if self._filed is None else self._filed.requests)
 
     def add(self, block: Block) -> None:
@@ -91,6 +98,8 @@ class LedgerBuilder:
             case TransferRows():
                 self._count(block, block.ids)
                 self._add_transfers(block)
+            case HoldRows():
+                self._add_holds(block, self._count(block, block.holds))
 
     @property
     def rows(self) -> tuple[int, int]:
@@ -120,6 +129,8 @@ class LedgerBuilder:
             accounts=self._accounts,
             transfers=self._transfers,
             openings=self._openings,
+            holds=self._holds,
+            periods=Periods(head.closings),
         )
 
     def _count(self, block: Block, rows: Sized) -> StateHead:
@@ -144,10 +155,12 @@ class LedgerBuilder:
             RequestRows: head.requests - filed_requests,
             EntryRows: head.entries,
             TransferRows: head.transfers - filed_rows,
+            HoldRows: head.holds,
         }
         self._accounts.balances[OPENING_NUMBER] = self._sums[DEFAULT_NUMBER] = head.opening_balance
         self._accounts.currencies.replace(head.currencies)
         self._transfers.other_rows = head.other_rows
+        self._holds.placed = head.holds_placed
 
     def _add_accounts(self, rows: AccountRows, head: StateHead) -> None:
         verify_accounts(rows, head, self._last_opened)
@@ -167,7 +180,7 @@ class LedgerBuilder:
 
     def _derive_first_balances(self) -> None:
         """Derive from balances and rows in memory what each account held after the rows in history files."""
-        balances = self._accounts.balances.copy()
+        balances = self._accounts.balances.tolist()  # on the way they may pass 64 bits
         balances[OPENING_NUMBER] = 0  # no transfer names it
         self._transfers.undo(balances)
         require(
@@ -184,3 +197,17 @@ class LedgerBuilder:
     def _add_transfers(self, rows: TransferRows) -> None:
         verify_transfers(rows, self._accounts)
         require(self._transfers.extend(rows), "a transfer id twice, or a reversal that was not possible")
+
+    def _add_holds(self, rows: HoldRows, head: StateHead) -> None:
+        accounts = self._accounts
+        verify_holds(rows, head, self._last_hold_id, accounts)
+        for hold in rows.holds:
+            held, incoming = accounts.held[hold.source] + hold.held, accounts.incoming[hold.target] + hold.held
+            require(
+                held <= min(accounts.balances[hold.source] - BALANCE_MIN, BALANCE_MAX)
+                and incoming <= min(BALANCE_MAX - accounts.balances[hold.target], BALANCE_MAX),
+                "holds that pass 64 bits",
+            )
+            require(self._holds.can_add(hold), "two holds with the same number")
+            self._holds.add(hold)
+        self._last_hold_id = rows.holds[-1].hold_id

@@ -1,8 +1,13 @@
-"""The rules of the bank: whether a leg takes effect, and what it changes (K26 to K32 in docs/guarantees.md).
+"""The rules for money: whether a transfer, a hold, a capture or a release takes effect, and what it changes.
+
+They are K26 to K30 and K38 to K44 in docs/guarantees.md. `account_rules` has those of the other legs.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of
 its transaction can still refuse them all (`undo`).
+
+A hold is admitted exactly as a transfer is, and from then on counts in every test of a bound as if it were paid. That
+is why its capture needs no such test.
 
 The legs must be well formed (`leg_validation`), and their ids new. What is recorded of them is the appliers' business.
 """
@@ -10,182 +15,247 @@ The legs must be well formed (`leg_validation`), and their ids new. What is reco
 from collections.abc import Callable, Container
 from typing import Any, Final
 
-import attrs
-
-from bankd.core.columns import Values
-from bankd.core.labels import labels_fit, update_labels
-from bankd.core.ledger.commands import Leg
+from bankd.core.columns import NO_VALUES, Values
+from bankd.core.ledger.commands import available, expiry_ns, is_due
+from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.reversals import Reversals
-from bankd.core.ledger.state.accounts import Accounts
-from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, currency_of_leg
-from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, make_bounds
+from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, Bounds, make_bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
-from bankd.types import (
-    BALANCE_MAX,
-    CURRENCIES_MAX,
-    NO_CEILING,
-    NO_FLOOR,
-    AccountId,
-    AccountState,
-    LegKind,
-    LogIndex,
-    Reason,
-    TimeNs,
-)
+from bankd.core.ledger.state.usages import Usages, allowance, counted, given_back
+from bankd.core.velocity import LimitUse, pack_use
+from bankd.types import BALANCE_MAX, HOLD_PARTS_MAX, NO_CEILING, NO_FLOOR, AccountId, AccountState, Reason, TxId
 
-# The reason, and a figure: for a transfer that took effect what it moved, and for a refusal what was available, if its
-# reason is in `state.transfers.WITH_AVAILABLE`. Otherwise the figure is 0.
-Verdict = tuple[Reason, int]
+# The reason, a figure, and the values that the row gets by the decision. The figure is what a leg that took effect has
+# moved, and for a refusal what was available, if its reason is in `state.transfers.WITH_AVAILABLE`. Otherwise it is 0.
+Verdict = tuple[Reason, int, Values]
+UndoLog = list[tuple[Callable[..., object], tuple[Any, ...]]]  # what to call, and with which arguments
 
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
-_DONE: Final[Verdict] = (_OK, 0)
-_UNBOUNDED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN)
+_FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN)
+_Sides = tuple[Bounds, Bounds, bool, bool]  # those of source and target, and whether the velocity limits of each count
 
 
-@attrs.define(eq=False)
+def refusal(reason: Reason, figure: int = 0) -> Verdict:
+    return reason, figure, NO_VALUES
+
+
 class Rules:
-    """Decides the legs of one log entry."""
+    """Decides the legs of one log entry. Accounts are passed by number, and `force` skips none in `unforced`."""
 
-    _accounts: Accounts
-    _reversals: Reversals
-    _index: LogIndex
-    _time_ns: TimeNs
-    _undo: list[tuple[Callable[..., object], tuple[Any, ...]]] = attrs.field(init=False, factory=list)
+    def __init__(self, recorder: Recorder, reversals: Reversals | None = None) -> None:
+        self.undo_log: UndoLog = []
+        self._accounts = recorder.accounts
+        self._holds = recorder.holds
+        self._time_ns = recorder.time_ns
+        self._reversals = reversals
 
     def keep(self) -> None:
         """Let the legs so far stand."""
-        self._undo.clear()
+        self.undo_log.clear()
 
     def undo(self) -> None:
         """Take back all legs since the last `keep`, the last one first."""
-        while self._undo:
-            restore, arguments = self._undo.pop()
+        while self.undo_log:
+            restore, arguments = self.undo_log.pop()
             restore(*arguments)
+
+    # The legs
 
     def transfer(
         self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId] = ()
     ) -> Verdict:
-        """Move money between the accounts with these numbers (K26). `force` does not apply to those in `unforced`."""
-        if source == NO_ACCOUNT or target == NO_ACCOUNT:
-            return Reason.INVALID_ACCOUNT, 0
-        accounts = self._accounts
-        balances, settings = accounts.balances, accounts.settings
-        payer, payee = settings.bounds[source], settings.bounds[target]
-        if payer.state is _CLOSED or payee.state is _CLOSED:
-            return Reason.ACCOUNT_CLOSED, 0
-        currency = accounts.currencies.numbers.get(values.get("currency", ""))
-        if not currency == settings.currencies[source] == settings.currencies[target]:
-            return Reason.CURRENCY_MISMATCH, 0
+        """Move money (K26)."""
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
         original = None
         if "reverses" in values:
+            assert self._reversals is not None, "these rules were made without reversals"
             original = self._reversals.original(values["reverses"])
             left = 0 if original is None else original.left_for(source, target)
             if amount > left:
-                return Reason.INVALID_REVERSAL, left
-        if "force" in values:
-            payer = payer if accounts.ids[source] in unforced else _UNBOUNDED
-            payee = payee if accounts.ids[target] in unforced else _UNBOUNDED
+                return refusal(Reason.INVALID_REVERSAL, left)
+        verdict = self._admit(source, target, amount, values, self._sides(source, target, values, unforced))
+        reason, amount, _ = verdict
+        if reason is _OK:
+            self._move(source, target, amount)
+            self.undo_log.append((self._move, (target, source, amount)))
+            if original is not None:
+                original.take(amount)
+                self.undo_log.append((original.give_back, (amount,)))
+        return verdict
+
+    def hold(
+        self,
+        hold_id: TxId,
+        caller: str,
+        source: int,
+        target: int,
+        amount: int,
+        values: Values,
+        unforced: Container[AccountId],
+    ) -> Verdict:
+        """Reserve money (K38)."""
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
+        holds, time_ns = self._holds, self._time_ns
+        if not holds.has_room(caller):
+            return refusal(Reason.TOO_MANY_HOLDS)
+        sides = self._sides(source, target, values, unforced)
+        amount_max = BALANCE_MAX - max(self._accounts.held[source], self._accounts.incoming[target])
+        verdict = self._admit(source, target, amount, values, sides, amount_max)
+        reason, amount, _ = verdict
+        if reason is not _OK:
+            return verdict
+        if amount:
+            expires_ns = expiry_ns(time_ns, values)
+            hold = OpenHold(
+                hold_id, caller, expires_ns, holds.placed, source, target, amount, amount, 0, time_ns, 0, *sides[2:]
+            )
+            holds.place(hold)
+            self.undo_log.append((holds.undo_place, (hold,)))
+        return _OK, 0, {"held": amount}
+
+    def capture(self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId]) -> Verdict:
+        """Move reserved money, and release what is left unless the hold is to stay open (K39)."""
+        keeps_open = "keep_open" in values
+        hold = self._open_hold(source, target, amount, values, keeps_open=keeps_open)
+        if not isinstance(hold, OpenHold):
+            return hold
+        payer, payee, _, _ = self._sides(source, target, values, unforced)
         if payer.state not in ALLOW_DEBITS or payee.state not in ALLOW_CREDITS:
-            return Reason.ACCOUNT_FROZEN, 0
-        if "up_to" in values:
-            amount = min(amount, available(balances[source], max(payer.floor, 0) if "sweep" in values else payer.floor))
-            if amount == 0:
-                return _DONE
-        if balances[source] - amount < payer.floor or balances[target] + amount > payee.ceiling:
-            return _passed_bound(balances[source], payer.floor, balances[target], payee.ceiling, amount)
-        # Nothing may fail from here on: both balances change, or none (M1).
+            return refusal(Reason.ACCOUNT_FROZEN)
+        amount = amount or hold.held
         self._move(source, target, amount)
-        self._undo.append((self._move, (target, source, amount)))
-        if original is not None:
-            original.take(amount)
-            self._undo.append((original.give_back, (amount,)))
-        return _OK, amount
+        self.undo_log.append((self._move, (target, source, amount)))
+        return _OK, amount, self._reduce(hold, captured=amount, released=0 if keeps_open else hold.held - amount)
+
+    def release(self, source: int, target: int, amount: int, values: Values) -> Verdict:
+        """Give reserved money back to the source, whatever the states of the accounts (K39)."""
+        hold = self._open_hold(source, target, amount, values, keeps_open=True)
+        if not isinstance(hold, OpenHold):
+            return hold
+        return _OK, 0, self._reduce(hold, captured=0, released=amount or hold.held)
+
+    def expire(self, hold: OpenHold) -> None:
+        """End a hold that is due (K40). That cannot be refused or undone."""
+        self._reduce(hold, captured=0, released=hold.held)
+        self.keep()
+
+    # What they share
+
+    def _fault_of_accounts(self, source: int, target: int, values: Values) -> Reason | None:
+        if source == NO_ACCOUNT or target == NO_ACCOUNT:
+            return Reason.INVALID_ACCOUNT
+        settings = self._accounts.settings
+        if settings.bounds[source].state is _CLOSED or settings.bounds[target].state is _CLOSED:
+            return Reason.ACCOUNT_CLOSED
+        currency = self._accounts.currencies.numbers.get(values.get("currency", ""))
+        if not currency == settings.currencies[source] == settings.currencies[target]:
+            return Reason.CURRENCY_MISMATCH
+        return None
+
+    def _sides(self, source: int, target: int, values: Values, unforced: Container[AccountId]) -> _Sides:
+        """Return which rules of its accounts apply to a leg."""
+        bounds, counts = self._accounts.settings.bounds, "reverses" not in values
+        if "force" not in values:
+            return bounds[source], bounds[target], counts, counts
+        binds_source, binds_target = self._accounts.ids[source] in unforced, self._accounts.ids[target] in unforced
+        payer, payee = bounds[source] if binds_source else _FORCED, bounds[target] if binds_target else _FORCED
+        return payer, payee, counts and binds_source, counts and binds_target
+
+    def _admit(
+        self, source: int, target: int, amount: int, values: Values, sides: _Sides, amount_max: int = BALANCE_MAX
+    ) -> Verdict:
+        """Test a transfer or a hold against states, bounds and velocity limits. If it passes, the limits count it.
+
+        The figure is then its amount, which `up_to` may have lowered. Nothing may fail after that (M1).
+        """
+        accounts, (payer, payee, counts_out, counts_in) = self._accounts, sides
+        if payer.state not in ALLOW_DEBITS or payee.state not in ALLOW_CREDITS:
+            return refusal(Reason.ACCOUNT_FROZEN)
+        balance, held = accounts.balances[source], accounts.held[source]
+        if "up_to" in values:
+            funds = available(balance, held, max(payer.floor, 0) if "sweep" in values else payer.floor)
+            amount = min(amount, funds, allowance(accounts.usages.get(source, ()), self._time_ns))
+            if amount == 0:
+                return _OK, 0, NO_VALUES
+        # Where an account has no bound, the limit of 64 bits stands in its place (K9, K28).
+        if balance - held - amount < payer.floor:
+            if payer.floor == NO_FLOOR:
+                return refusal(Reason.LIMIT_EXCEEDED)
+            return refusal(Reason.INSUFFICIENT_FUNDS, available(balance, held, payer.floor))
+        room = payee.ceiling - accounts.balances[target] - accounts.incoming[target]
+        if amount > room and payee.ceiling != NO_CEILING:
+            return refusal(Reason.CEILING_EXCEEDED, max(room, 0))
+        if amount > room or amount > amount_max:
+            return refusal(Reason.LIMIT_EXCEEDED)
+        if accounts.usages:
+            return self._count(source if counts_out else NO_ACCOUNT, target if counts_in else NO_ACCOUNT, amount)
+        return _OK, amount, NO_VALUES
+
+    def _count(self, source: int, target: int, amount: int) -> Verdict:
+        """Count a payment in the velocity limits of both accounts, or in none (K43). NO_ACCOUNT has no limits."""
+        usages, changes = self._accounts.usages, list[tuple[int, Usages]]()
+        for number, direction in ((source, "out"), (target, "in")):
+            if number in usages:
+                after = counted(usages[number], direction, amount, self._time_ns, self._holds.placed)
+                if after is None:
+                    return refusal(Reason.LIMIT_EXCEEDED)
+                if isinstance(after, LimitUse):
+                    return Reason.VELOCITY_EXCEEDED, 0, {"exceeded": pack_use(after)}
+                changes.append((number, after))
+        for number, after in changes:
+            self._replace_usages(number, after)
+        return _OK, amount, NO_VALUES
+
+    def _open_hold(
+        self, source: int, target: int, amount: int, values: Values, *, keeps_open: bool
+    ) -> OpenHold | Verdict:
+        """Return the hold from which a leg may take this amount, or its refusal. An amount of 0 is the rest."""
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
+        hold = self._holds.find(values["hold"])
+        # A hold is still here after its time if more were due than one entry ends.
+        if hold is None or hold.source != source or hold.target != target or is_due(hold.expires_ns, self._time_ns):
+            return refusal(Reason.HOLD_NOT_OPEN)
+        if amount > hold.held:
+            return refusal(Reason.HOLD_EXCEEDED, hold.held)
+        if keeps_open and 0 < amount < hold.held and hold.parts >= HOLD_PARTS_MAX:
+            return refusal(Reason.TOO_MANY_HOLD_PARTS)
+        return hold
+
+    def _reduce(self, hold: OpenHold, *, captured: int, released: int) -> Values:
+        """Take money out of a hold, which ends if nothing is left. Return the values that its row gets."""
+        holds, left = self._holds, hold.held - captured - released
+        holds.remove(hold)
+        self.undo_log.append((holds.add, (hold,)))
+        if left:
+            reduced = hold._replace(held=left, captured=hold.captured + captured, parts=hold.parts + 1)
+            holds.add(reduced)
+            self.undo_log.append((holds.remove, (reduced,)))
+        if not released:
+            return {"held": left}
+        if self._accounts.usages:
+            self._give_back(hold, released, is_unused=not (left or captured or hold.captured))
+        return {"held": left, "released": released}
+
+    def _give_back(self, hold: OpenHold, amount: int, *, is_unused: bool) -> None:
+        """Return what a hold has released to the velocity limits that counted it (K44)."""
+        usages = self._accounts.usages
+        for number, direction, counts in ((hold.source, "out", hold.counts_out), (hold.target, "in", hold.counts_in)):
+            if counts and number in usages:
+                after = given_back(usages[number], direction, hold.number, amount, int(is_unused), self._time_ns)
+                self._replace_usages(number, after)
+
+    def _replace_usages(self, number: int, after: Usages) -> None:
+        usages = self._accounts.usages
+        self.undo_log.append((usages.__setitem__, (number, usages[number])))
+        usages[number] = after
 
     def _move(self, source: int, target: int, amount: int) -> None:
         balances = self._accounts.balances
         balances[source] -= amount
         balances[target] += amount
-
-    def decide_other(self, leg: Leg) -> Verdict:
-        """Decide a leg that is no transfer."""
-        if leg.kind is LegKind.CURRENCY:
-            return self._add_currency(leg.values), 0
-        number = self._accounts.numbers.get(leg.source)
-        if leg.kind is LegKind.OPEN:
-            return self._open(leg.source, number, leg.values), 0
-        if number is None:
-            return Reason.INVALID_ACCOUNT, 0
-        if leg.kind is LegKind.UPDATE:
-            return self._update(number, leg.values), 0
-        assert leg.kind is LegKind.CHECK, f"{leg} is malformed"
-        return self._check(number, leg.values)
-
-    def _open(self, account: AccountId, number: int | None, values: Values) -> Reason:
-        accounts = self._accounts
-        currency = accounts.currencies.numbers.get(values.get("currency", ""))
-        if number is not None:
-            is_accepted = "exist_ok" in values and accounts.settings.currencies[number] == currency
-            return _OK if is_accepted else Reason.ACCOUNT_EXISTS
-        if currency is None:
-            return Reason.UNKNOWN_CURRENCY
-        bounds, labels = _updated_bounds(DEFAULT_BOUNDS, values), values.get("account_labels", "")
-        accounts.open(account, 0, self._index, self._time_ns, currency, bounds, labels)
-        self._undo.append((accounts.undo_open, ()))
-        return _OK
-
-    def _update(self, number: int, values: Values) -> Reason:
-        settings = self._accounts.settings
-        old_bounds, old_labels = settings.bounds[number], settings.labels[number]
-        bounds = _updated_bounds(old_bounds, values)
-        if bounds.state is _CLOSED and self._accounts.balances[number] != 0:
-            return Reason.ACCOUNT_NOT_EMPTY
-        labels = update_labels(old_labels, values["account_labels"]) if "account_labels" in values else old_labels
-        if not labels_fit(labels):
-            return Reason.TOO_MANY_LABELS
-        self._undo.append((settings.update, (number, old_bounds, old_labels, settings.updated_indexes[number])))
-        settings.update(number, bounds, labels, self._index)
-        return _OK
-
-    def _check(self, number: int, values: Values) -> Verdict:
-        balance = self._accounts.balances[number]
-        above_floor = available(balance, self._accounts.settings.bounds[number].floor)
-        for name, found in (("balance", balance), ("available", above_floor)):
-            if not values.get(f"{name}_min", found) <= found <= values.get(f"{name}_max", found):
-                return Reason.CHECK_FAILED, found
-        return _DONE
-
-    def _add_currency(self, values: Values) -> Reason:
-        currencies = self._accounts.currencies
-        new = currency_of_leg(values)
-        if (existing := currencies.find(new.code)) is not None:
-            return _OK if existing == new else Reason.CURRENCY_EXISTS
-        if new.is_default and currencies.by_number[DEFAULT_NUMBER].code:
-            return Reason.CURRENCY_EXISTS
-        if not new.is_default and len(currencies.by_number) >= CURRENCIES_MAX:
-            return Reason.TOO_MANY_CURRENCIES
-        currencies.add(new)
-        self._undo.append((currencies.undo_add, (new,)))
-        return _OK
-
-
-def available(balance: int, floor: int) -> int:
-    """Return how much an account can pay: its balance above its floor, as an amount of 64 bits (K31)."""
-    return min(max(balance - floor, 0), BALANCE_MAX)
-
-
-def _passed_bound(source_balance: int, floor: int, target_balance: int, ceiling: int, amount: int) -> Verdict:
-    """Refuse a transfer that passes a bound. Where an account has none, that is the limit of 64 bits (K9, K28)."""
-    if source_balance - amount < floor:
-        if floor != NO_FLOOR:
-            return Reason.INSUFFICIENT_FUNDS, available(source_balance, floor)
-    elif ceiling != NO_CEILING:
-        return Reason.CEILING_EXCEEDED, max(ceiling - target_balance, 0)
-    return Reason.LIMIT_EXCEEDED, 0
-
-
-def _updated_bounds(old: Bounds, values: Values) -> Bounds:
-    return make_bounds(
-        values.get("floor", old.floor), values.get("ceiling", old.ceiling), values.get("state", old.state)
-    )

@@ -22,8 +22,10 @@ from operator import eq, lt
 from typing import Any, Final
 
 from bankd.core.columns import OPTIONAL, STORED, Column, Kind
+from bankd.core.days import is_day
 from bankd.core.labels import KEY_END, PAIR_END, labels_fit
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
+from bankd.core.velocity import are_limits, is_use
 from bankd.errors import Code, Refusal
 from bankd.types import (
     BALANCE_MAX,
@@ -33,6 +35,7 @@ from bankd.types import (
     ID_BYTES_MAX,
     LABELS_BYTES_MAX,
     LABELS_MAX,
+    VELOCITY_LIMITS_MAX,
     AccountState,
     LegKind,
 )
@@ -59,8 +62,6 @@ _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
 _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
-_DATE: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
-_MONTH_DAYS: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
 _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
 _LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
 _LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
@@ -135,7 +136,7 @@ def validate_value(column: Column, value: Any) -> Refusal | None:
     if column.kind is Kind.NUMBER:
         fault = f"must be 0 to {column.limit}"
     elif column.kind in _SHAPES:
-        shown = "" if column.kind.is_number or column.kind is Kind.LABELS else f"{_quoted(value)} "
+        shown = "" if column.kind.is_number or column.kind in (Kind.LABELS, Kind.LIMITS) else f"{_quoted(value)} "
         fault = f"{shown}must be {_SHAPES[column.kind][1]}"
     else:
         fault = f"{_quoted(value)} must be at most {column.limit} bytes of UTF-8 without control characters"
@@ -191,17 +192,6 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
     return texts_well_formed(values, column.limit)
 
 
-def _is_date(text: str) -> bool:
-    """Whether this is a day of the Gregorian calendar. The ledger may not import `datetime`, which has a clock."""
-    if (found := _DATE.fullmatch(text)) is None:
-        return False
-    year, month, day = map(int, found.groups())
-    is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
-    return (
-        year >= 1 and 1 <= month <= len(_MONTH_DAYS) and 1 <= day <= _MONTH_DAYS[month - 1] + (is_leap and month == 2)
-    )
-
-
 def _are_labels(packed: str) -> bool:
     if not labels_fit(packed) or _LABELS.fullmatch(packed) is None:
         return False
@@ -217,7 +207,7 @@ _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
         _CODE.fullmatch,
         f"2 to {CURRENCY_BYTES_MAX} capital letters and digits, the first a letter, as in EUR",
     ),
-    Kind.DATE: (_is_date, "a day, as in 2026-11-30"),
+    Kind.DATE: (is_day, "a day, as in 2026-11-30"),
     Kind.LABELS: (
         _are_labels,
         f"at most {LABELS_MAX} pairs and {LABELS_BYTES_MAX} bytes of UTF-8 without control characters, "
@@ -225,6 +215,12 @@ _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
     ),
     Kind.STATE: (frozenset(AccountState).__contains__, f"one of {', '.join(AccountState)}"),
     Kind.ROW_KIND: (frozenset(LegKind).__contains__, f"one of {', '.join(LegKind)}"),
+    Kind.LIMITS: (
+        are_limits,
+        f"at most {VELOCITY_LIMITS_MAX} limits, each with a direction (out or in) and a period (day, week or month) "
+        "that no other has, an amount or a count of 0 or more, and a UTC offset from -720 to 840 minutes",
+    ),
+    Kind.LIMIT_USE: (is_use, "a velocity limit with what is used of it"),
 }
 
 
@@ -278,9 +274,9 @@ def validate_amount(amount: int) -> Refusal | None:
     return None
 
 
-def validate_pair(source: str, target: str) -> Refusal | None:
+def validate_pair(source: str, target: str, noun: str = "transfer") -> Refusal | None:
     if source == target:
-        return refuse(SAME_ACCOUNT, f"a transfer needs two different accounts, and both are {_quoted(source)}")
+        return refuse(SAME_ACCOUNT, f"a {noun} needs two different accounts, and both are {_quoted(source)}")
     return None
 
 

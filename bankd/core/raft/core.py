@@ -160,6 +160,10 @@ class Raft(RaftStatus):
         self._state.now_tick += ticks
         self._state.election_elapsed_ticks += ticks
 
+    def campaign_if_alone(self) -> None:
+        """Begin to lead without waiting for the election timeout, if this node is the only member."""
+        self._election.campaign_if_alone()
+
     def step(self, message: Message) -> None:
         """Handle a message from a peer."""
         if message.term > self._state.term:

@@ -108,6 +108,12 @@ class Election:
             self._become(Role.FOLLOWER, state.term, None, "leader_ended")
             state.hurry_election()
 
+    def campaign_if_alone(self) -> None:
+        """Campaign now if there is no other member. The election timeout only protects another node that may lead."""
+        state = self._state
+        if state.role is Role.FOLLOWER and not state.other_members and self._may_campaign():
+            self._campaign("only_member")
+
     def step_down(self) -> None:
         """Stop leading, because the committed configuration excludes this node."""
         self._become(Role.FOLLOWER, self._state.term, None, "no_voter_any_more")

@@ -221,7 +221,7 @@ class Applier:
 
     def _pass_mark(self) -> None:
         if self.version >= HISTORY_SINCE:
-            if self._policy.is_due(self._marks, self._counts):
+            if self._policy.is_due(self._marks, self._counts, self.ledger.open_hold_count):
                 self.distance_left = 0
             self._marks = self._policy.next_marks(self._counts)
 

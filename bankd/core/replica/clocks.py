@@ -114,6 +114,7 @@ class Clocks:
         self._wall_ns = 0  # at the last update
         self._own_ns: int | None = None  # this node's wall clock at the last verdict, on the scale of the readings
         self._error_ns = 0  # how far this node's clock is ahead of the time that it uses
+        self._checked_ns: int | None = None  # the last time that was fit for entries, on the scale of the readings
         self._valid_from_ns = 0  # responses to earlier requests are ignored
         self._patient_until_ns = 0
         self._ask_ns = 0  # when the next requests are due
@@ -164,6 +165,10 @@ class Clocks:
         knows_time = has_majority or (self._raft.leads and self._is_settled)
         return ClockStatus(self._verdict, self._error_ns // NS_PER_MS, ahead_ms if knows_time else None)
 
+    def checked_time_ns(self, now_ns: int) -> int:
+        """Return the checked time, or 0. Without a quorum, the monotonic clock continues the last checked one."""
+        return 0 if self._checked_ns is None else self._checked_ns + now_ns
+
     def _begin_again(self, now_ns: int) -> None:
         self._readings.clear()
         self._valid_from_ns, self._patient_until_ns = now_ns, now_ns + self._election_timeout_ns
@@ -184,6 +189,8 @@ class Clocks:
         awaited = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: voters.intersection(self._tells_clock)}
         waits = not heard.issuperset(awaited.get(self._verdict, ())) and now_ns < self._patient_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits
+        if self._is_settled:
+            self._checked_ns = time_ns
 
     def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:
         # A peer that has not announced these messages would close the connection on the first one.

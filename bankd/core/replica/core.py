@@ -7,6 +7,8 @@ Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time
   unless the clocks of the other voters contradict it (`clocks`). Timestamps strictly increase along the log (K15). So a
   leader proposes only after it has applied its own no-op: by then it knows every earlier timestamp.
+- Holds expire by the times of entries. When one is due and no entry is on its way, the leader proposes an empty one.
+  So a backlog of due holds goes at the pace at which it is applied, and writes wait behind one such entry at most.
 - When a leader is deposed, it immediately answers all proposed writes with "outcome unknown", and all others with "not
   leader". The client sends the same id to the new leader, and learns the outcome sooner than by waiting here. Writes
   that are already committed get their outcome.
@@ -30,7 +32,7 @@ from collections.abc import Sequence
 from typing import Final, assert_never
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import PageRead, RowsWanted
+from bankd.core.ledger.filed import RowsRead, RowsWanted
 from bankd.core.ledger.queries import Query
 from bankd.core.raft.core import Raft
 from bankd.core.raft.messages import Configuration, SnapshotRef
@@ -147,6 +149,11 @@ class Replica:
         return self._writes.last_proposed_ns
 
     @property
+    def clock_ns(self) -> int:
+        """The checked time of the last turn, by which reads show holds and limits (K41); 0: it was never checked."""
+        return self.clocks.time_ns or self.clocks.checked_time_ns(self._now_ns)
+
+    @property
     def clock_status(self) -> ClockStatus:
         return self.clocks.status(self.ledger.last_time_ns)
 
@@ -260,7 +267,7 @@ class Replica:
             return
         self._reads.history_read(event.wanted, event.result)
         if is_for_entry:
-            assert not isinstance(event.result, PageRead), "an entry wants no page"
+            assert isinstance(event.result, RowsRead), "an entry wants only rows"
             self._applier.supply(event.result)
             self._must_apply = True
 
@@ -360,7 +367,7 @@ class Replica:
         ready = self._run_pass()
         persists: tuple[Persist, ...] = () if ready.persist is None else (ready.persist,)
         passes = 1
-        while (self._reads.needs_new_round or (self._writes.queued and self._may_propose)) and passes < PASSES_MAX:
+        while (self._reads.needs_new_round or (self._may_propose and self._wants_entry)) and passes < PASSES_MAX:
             passes += 1
             later = self._run_pass()
             persists = persists if later.persist is None else (*persists, later.persist)
@@ -386,6 +393,17 @@ class Replica:
         if sends or persists or replies or events or more or due or chunks or received or wanted:
             return Effects(sends, persists, replies, events, due, chunks, received, more, None, wanted)
         return NO_EFFECTS
+
+    @property
+    def _wants_entry(self) -> bool:
+        """Whether this leader has something to propose: writes, or the expiry of holds."""
+        if self._writes.queued:
+            return True
+        ledger = self.ledger
+        if (expiry_ns := ledger.next_expiry_ns) is None or self._no_room is not None:
+            return False
+        is_due = expiry_ns <= max(self.clocks.time_ns or 0, ledger.last_time_ns)
+        return is_due and self.raft.last_index == ledger.applied_index
 
     def _take_replies(self) -> tuple[Reply, ...]:
         replies, self._replies = tuple(self._replies), []
@@ -429,7 +447,7 @@ class Replica:
         if self._may_propose:
             if not self._applier.commands_bytes and self.raft.last_index == self.ledger.applied_index:
                 self._upgrade.raise_in_new_cluster()  # before the first write is proposed
-            if self._writes.queued and self.raft.can_serve and (time_ns := self.clocks.time_ns) is not None:
+            if self._wants_entry and self.raft.can_serve and (time_ns := self.clocks.time_ns) is not None:
                 last_time_ns, version = self.ledger.last_time_ns, self.versions.now
                 self._proposer.propose_queued(time_ns, last_time_ns, self._now_ns, version, self._answer)
         reads = self._reads
@@ -499,12 +517,13 @@ class Replica:
     def _answer_reads(self) -> None:
         unprepared: list[ReadCall] = []
         kinds: set[type[Query]] = set()  # of the unprepared ones: one step in a turn does for all of a kind
+        clock_ns = self.clock_ns
         for call in self._reads.take_answerable(self.ledger.applied_index):
             result: Result | FiledRead
             if isinstance(call, DigestCall):
                 result = self._applier.report_digest(call.index)
             elif isinstance(call, FiledRead):
-                if (filed := self._reads.answer_filed(call, self.ledger, self._now_ns)) is None:
+                if (filed := self._reads.answer_filed(call, self.ledger, self._now_ns, clock_ns)) is None:
                     unprepared.append(call.call)
                     self._answer_ns_left -= costs.PREPARE_NS
                     continue
@@ -512,8 +531,8 @@ class Replica:
             elif type(call.query) in kinds:
                 unprepared.append(call)
                 continue
-            elif self.ledger.prepare(call.query):
-                result = self._reads.answer(call, self.ledger, self._now_ns)
+            elif self.ledger.prepare(call.query, self.clocks.time_ns):
+                result = self._reads.answer(call, self.ledger, self._now_ns, clock_ns)
             else:
                 unprepared.append(call)
                 kinds.add(type(call.query))

@@ -13,8 +13,11 @@ from typing import Final
 from bankd.core.ledger.queries import (
     AccountsPage,
     BalanceFound,
+    BlocksFound,
     ChangesPage,
     DryRunDone,
+    HoldFound,
+    HoldsPage,
     SumsFound,
     TransactionFound,
     TransfersPage,
@@ -31,13 +34,15 @@ COMMAND_NS: Final = 4_000
 FILED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # more than another transfer: the original and its earlier reversals are looked up
-LEG_NS: Final = 12_000  # a leg of a transaction, or one of its values, is decoded, checked and decided on its own
+LEG_NS: Final = 12_000  # a leg of a transaction, or one of its values, is decoded and decided on its own; an expiry too
 
 READ_NS: Final = 5_000
 PAGE_ACCOUNT_NS: Final = 5_500  # found among a million, and written into the response by the node
 PAGE_RUN_NS: Final = 3_500  # for each sorted list of ids that a page of accounts merges
 PAGE_TRANSFER_NS: Final = 10_000  # the same for a transfer of a history
 PAGE_ROW_NS: Final = 100  # read to find them
+PAGE_HOLD_NS: Final = 200  # an open hold that was read for a page
+BLOCK_NS: Final = 500_000  # 512 accounts or rows are copied from memory, and encoded
 PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
 DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
@@ -61,8 +66,12 @@ def answering_ns(result: Result, account_count: int) -> int:
         return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_ROW_NS * page.rows_read
     if isinstance(page, ChangesPage):
         return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
-    if isinstance(page, TransactionFound):
+    if isinstance(page, TransactionFound | HoldFound):
         return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
+    if isinstance(page, HoldsPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_HOLD_NS * page.holds_read
+    if isinstance(page, BlocksFound):
+        return READ_NS + BLOCK_NS * (len(page.parts) or 1)
     if isinstance(page, DryRunDone):
         return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.outcomes) + len(page.kept.accounts) + len(page.kept.rows))
     return READ_NS + (PREPARE_NS if isinstance(page, SumsFound) else 0)  # the last step of a sum comes with its answer

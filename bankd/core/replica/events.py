@@ -10,7 +10,7 @@ import attrs
 
 from bankd.core.ledger.commands import Command
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import Filed, PageRead, RowsRead, Wanted
+from bankd.core.ledger.filed import Filed, HistoryResult, Wanted
 from bankd.core.ledger.queries import Query
 from bankd.core.raft.messages import Message, SnapshotRef
 from bankd.core.raft.ready import ChunkWanted
@@ -236,7 +236,7 @@ class HistoryRead:
     """What the replica wanted from history files: the rows under some ids, or a page. None: a file cannot be read."""
 
     wanted: Wanted
-    result: RowsRead | PageRead | None
+    result: HistoryResult | None
 
 
 @frozen

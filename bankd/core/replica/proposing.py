@@ -3,6 +3,8 @@
 All writes that wait become one entry, or several (`split_into_entries`). An entry gets the time that `clocks` has
 chosen. But timestamps strictly increase along the log, whatever the clocks say (K15): each is at least a nanosecond
 later than that of the last applied entry, and than the last one proposed in this term.
+
+Only an entry ends holds that are due (K40). So a leader that has no write proposes one without commands.
 """
 
 from collections.abc import Sequence
@@ -38,10 +40,11 @@ class Proposer:
     ) -> None:
         """Propose all queued writes as entries of this cluster version, dated `time_ns` if the log allows it.
 
-        `last_time_ns` is the time of the last applied entry, and `now_ns` the monotonic clock.
+        If there are none, propose one entry without commands. `last_time_ns` is the time of the last applied entry, and
+        `now_ns` the monotonic clock.
         """
         queued = self._writes.take_queued()
-        for calls in (queued,) if len(queued) == 1 else split_into_entries(queued, self._entry_bytes_max):
+        for calls in (queued,) if len(queued) <= 1 else split_into_entries(queued, self._entry_bytes_max):
             stamp = TimeNs(max(time_ns, self._last_stamp + 1, last_time_ns + 1))
             self._propose(calls, stamp, now_ns, version, answer)
 

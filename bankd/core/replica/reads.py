@@ -25,7 +25,7 @@ from typing import Final, assert_never
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import BalancesWanted, PageRead, PageWanted, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.filed import BalancesRead, BalancesWanted, HistoryResult, PageRead, RowsRead, RowsWanted, Wanted
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -44,7 +44,7 @@ class FiledRead:
     wanted: Wanted
     index: LogIndex
     age_ms: int
-    result: RowsRead | PageRead | None = None  # None: the driver is reading
+    result: HistoryResult | None = None  # None: the driver is reading
 
     @property
     def reply_to(self) -> ReplyTo:
@@ -202,7 +202,7 @@ class Reads:
         self.count += 1
         self.in_files.setdefault(read.wanted, []).append(read)
 
-    def history_read(self, wanted: Wanted, result: RowsRead | PageRead) -> None:
+    def history_read(self, wanted: Wanted, result: HistoryResult) -> None:
         """The driver has read this from history files."""
         for read in self.in_files.pop(wanted, ()):
             self.answerable.append(attrs.evolve(read, result=result))
@@ -213,24 +213,26 @@ class Reads:
         self.count -= len(calls)
         return calls
 
-    def answer_filed(self, read: FiledRead, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead | None:
+    def answer_filed(
+        self, read: FiledRead, ledger: Ledger, now_ns: int, clock_ns: int
+    ) -> ReadDone | Refusal | FiledRead | None:
         """Answer a read for which the driver has read history files. Return None if it must be prepared further."""
-        if not isinstance(read.wanted, RowsWanted):
+        if not isinstance(read.wanted, RowsWanted | BalancesWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
-        assert isinstance(read.result, RowsRead), f"{read.result} has no rows"
+        assert isinstance(read.result, RowsRead | BalancesRead), f"{read.result} has no rows or balances"
         ledger.supply(read.result)
-        return self.answer(read.call, ledger, now_ns) if ledger.prepare(read.call.query) else None
+        return self.answer(read.call, ledger, now_ns, clock_ns) if ledger.prepare(read.call.query) else None
 
-    def answer(self, call: ReadCall, ledger: Ledger, now_ns: int) -> ReadDone | Refusal | FiledRead:
+    def answer(self, call: ReadCall, ledger: Ledger, now_ns: int, clock_ns: int) -> ReadDone | Refusal | FiledRead:
         """Answer a read from the state of this ledger, or return what it needs from history files."""
         if not ledger.applied_index:
             return refusals.no_state()
         age_ms = 0 if isinstance(call.mode, Linearizable) else self.age_ms(now_ns)
         if isinstance(call.mode, Bounded) and not self.is_within(call.mode.max_age_ms, now_ns):
             return refusals.too_old(age_ms, call.mode.max_age_ms)
-        answer = ledger.read(call.query)
-        if isinstance(answer, (RowsWanted, PageWanted, BalancesWanted)):
+        answer = ledger.read(call.query, clock_ns)
+        if isinstance(answer, Wanted):
             return FiledRead(call, answer, ledger.applied_index, age_ms)
         return ReadDone(answer, ledger.applied_index, age_ms)
 

@@ -17,7 +17,8 @@ In a cluster with history files a snapshot costs little more than the accounts. 
 - after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
 - after the entry that raises the cluster to this version, if it has so many of either already.
 With more than `rows` accounts every second of these is left out, and so on. That would never let the rows that
-open these accounts leave the memory, so a snapshot is also due after each file's worth of new accounts.
+open these accounts leave the memory, so a snapshot is also due after each file's worth of new accounts. Open holds
+count as accounts, but never put off the snapshot at the end of a file: the rows would take more memory than the holds.
 
 CONFIG entries do not count by size: each node writes its first one itself, and the addresses in it can differ.
 
@@ -60,13 +61,14 @@ class SnapshotPolicy:
         """Return the counts before which `is_due` need not be asked."""
         return Counts(*[(count // step + 1) * step for count, step in zip(counts, self._steps, strict=True)])
 
-    def is_due(self, marks: Counts, counts: Counts) -> bool:
+    def is_due(self, marks: Counts, counts: Counts, open_holds: int = 0) -> bool:
         """Whether a snapshot is due in a cluster with history files.
 
         `marks` are as of before an entry, the others as of after it.
         """
-        *of_rows, of_accounts = self._steps
-        steps = [*[step * (counts.accounts // self.rows + 1) for step in of_rows], of_accounts]
+        without_holds, factor = [size // self.rows + 1 for size in (counts.accounts, counts.accounts + open_holds)]
+        entries, transfers, requests, accounts = self._steps
+        steps = (entries * factor, transfers * max(without_holds, min(factor, 2)), requests * factor, accounts)
         return any(count // step > (mark - 1) // step for mark, count, step in zip(marks, counts, steps, strict=True))
 
     @property

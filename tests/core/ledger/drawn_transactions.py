@@ -8,10 +8,12 @@ from random import Random
 
 import attrs
 
+from bankd.core import velocity
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import CreateAccount, Leg, SubmitTransactions, SubmitTransfers, Transaction
 from bankd.types import LegKind
-from tests.core.ledger.naive_bank import INT64_MAX, INT64_MIN, NaiveBank
+from tests.core.ledger.naive_bank import NaiveBank
+from tests.core.ledger.naive_input import INT64_MAX, INT64_MIN
 
 NAMES = ["a", "b", "c", "ext", "shop:1", "shop:2", "shop:ä", "shoq", "y:1", "y:2", "y:3"]
 CODES = ["EUR", "JPY", "KWD", "X1"]
@@ -34,9 +36,20 @@ FAULTS = {
         {"account_labels": {"": "v"}}, {"account_labels": {"k=": "v"}}, {"account_labels": {"k": "\x1e"}},
         {"account_labels": {"k": "é" * 256}}, {"account_labels": {f"k{n}": "v" for n in range(17)}},
     ],
+    "hold": [
+        {"amount": 0}, {"expires_in_ms": 0}, {"expires_in_ms": 3660 * 86_400_000 + 1}, {"up_to": True, "force": True},
+        {"expires_in_ms": 1, "never_expires": True}, {"up_to": True, "sweep": True}, {"rest": True, "amount": None},
+        {"reverses": "t1"}, {"source": "a", "target": "a"}, {"target": "@opening"}, {"held": 1},
+    ],
+    "capture": [
+        {"hold": None}, {"hold": "x" * 129}, {"amount": 1, "rest": True}, {"amount": None, "rest": None},
+        {"amount": None, "rest": True, "keep_open": True}, {"up_to": True}, {"source": "a", "target": "a"},
+    ],
+    "release": [{"hold": None}, {"force": True}, {"keep_open": True}, {"amount": -1}, {"target": ""}, {"released": 1}],
     "update": [{"source": "@opening"}, {"floor": 1, "ceiling": 0}, {"state": "Open"}, {"reference": "a\tb"}],
     "check": [{"source": ""}, {"source": "x" * 129}, {"force": True}],
     "currency": [{"exponent": 10}, {"exponent": None}, {"currency": None}, {"is_default": True, "exponent": 3}],
+    "close_period": [{"last_day": None}, {"last_day": "1969-12-31"}, {"last_day": "2027-02-29"}, {"source": "a"}],
 }  # fmt: skip
 
 
@@ -73,7 +86,10 @@ def _leg(leg):
 
 
 def _packed(fields):
-    return {name: pack_labels(value) if isinstance(value, dict) else value for name, value in fields.items()}
+    packed = {name: pack_labels(value) if isinstance(value, dict) else value for name, value in fields.items()}
+    if "velocity" in fields:
+        packed["velocity"] = velocity.pack_limits(velocity.Limit(*limit) for limit in fields["velocity"])
+    return packed
 
 
 @attrs.define(eq=False)
@@ -89,11 +105,22 @@ class Draw:
     def chance(self, share):
         return self.random.random() < share
 
+    def rows(self):
+        """The rows that have an id."""
+        return {id_: row for id_, row in self.naive.rows.items() if row.sent["kind"] != "expire"}
+
     def some(self, **shares_and_pools):
         """Return some of these fields, each with its own chance and a value from its own pool."""
         return {
             name: self.random.choice(pool) for name, (share, pool) in shares_and_pools.items() if self.chance(share)
         }
+
+    def days(self):
+        """The value dates of legs, and the ends of lists by value date."""
+        return DAYS
+
+    def next_time(self):
+        return self.naive.time + 1000
 
     def command(self):
         self.plain -= 1
@@ -118,13 +145,13 @@ class Draw:
     def tx_id(self):
         """Mostly a new one. Otherwise one that is taken, or one that a leg of a later transaction will need."""
         if self.chance(0.04):
-            return self.random.choice([*self.naive.rows, "t0"])
+            return self.random.choice([*self.rows(), "t0"])
         return f"t{len(self.sent) + 1}#2" if self.chance(0.03) else f"t{len(self.sent)}"
 
     def row(self):
         tx_id, leg = self.tx_id(), self.transfer()
         if self.naive.rows and self.chance(0.15):
-            tx_id, row = self.random.choice([*self.naive.rows.items()])
+            tx_id, row = self.random.choice([*self.rows().items()])
             leg = self.changed(row.sent) if row.sent["kind"] == "transfer" else leg
         names = ("kind", "source", "target", "amount", "memo", "reference", "reverses", "currency")
         leg = {name: leg[name] for name in names[: 7 + (self.plain < 0)] if name in leg}
@@ -175,7 +202,7 @@ class Draw:
             ("x" * 124, legs * 2, shared),
             (tx_id, [], shared),
             (tx_id, [{"kind": self.random.choice(["update", "check"]), "source": "a"}], shared),
-            (tx_id, [{"kind": self.random.choice(["empty", "transaction"])}], shared),
+            (tx_id, [{"kind": self.random.choice(["empty", "transaction", "expire"])}], shared),
             (tx_id, legs, {"labels": {"k": ""}}),
             (tx_id, legs, {"value_date": "2026-1-30"}),
         ]
@@ -184,7 +211,7 @@ class Draw:
     # Legs
 
     def texts(self):
-        return self.some(memo=(0.15, ["rent", "Food"]), reference=(0.2, REFERENCES), value_date=(0.2, DAYS))
+        return self.some(memo=(0.15, ["rent", "Food"]), reference=(0.2, REFERENCES), value_date=(0.2, self.days()))
 
     def names(self):
         """Mostly those of accounts that exist, and among them mostly the open ones."""
@@ -265,22 +292,27 @@ class Draw:
 
     def check(self, name):
         account = self.naive.accounts.get(name)
-        found = {"balance": account.balance, "available": account.available} if account else {"balance": 0}
+        found = {"balance": account.balance, "available": self.naive.available(name)} if account else {"balance": 0}
         tests = {f"{what}_{end}": self.near(found[what]) for what in found for end in ("min", "max")}
         return {"kind": "check", "source": name} | dict(self.random.sample([*tests.items()], self.random.randint(1, 2)))
 
     def transfer(self):
-        paid = [(id_, row) for id_, row in self.naive.rows.items() if row.sent["kind"] == "transfer"]
+        paid = [(id_, row) for id_, row in self.naive.rows.items() if row.sent["kind"] in ("transfer", "capture")]
         paid = [(id_, row) for id_, row in paid if row.moved or self.chance(0.03)]
         if paid and self.chance(0.25):
             id_, row = self.random.choice(paid[:: self.random.choice([1, 12])])
             return self.reversal(id_, row.sent, row.moved - sum(self.naive.reversals(id_).values()))
         if self.chance(self.edges / 2):
-            leg, balances = self.ordinary(self.name()), self.naive.balances
-            edges = balances.get(leg["source"], 0) - INT64_MIN, INT64_MAX - balances.get(leg["target"], 0)
-            return leg | {"amount": self.near(*edges, lowest=1)} | self.some(force=(0.7, [True]))
+            return self.huge()
         flags = self.random.choice([{}] * 5 + [{"up_to": True}, {"up_to": True, "sweep": True}, {"force": True}])
         return self.ordinary(self.name()) | flags | self.texts()
+
+    def huge(self):
+        leg, naive = self.ordinary(self.name()), self.naive
+        lowest = naive.balances.get(leg["source"], 0) - naive.held(leg["source"])
+        highest = naive.balances.get(leg["target"], 0) + naive.incoming(leg["target"])
+        amount = self.near(lowest - INT64_MIN, INT64_MAX - highest, lowest=1)
+        return leg | {"amount": amount} | self.some(force=(0.7, [True]))
 
     def ordinary(self, name):
         accounts, others = self.naive.accounts, [one for one in self.names() if one != name]
@@ -288,7 +320,8 @@ class Draw:
         alike = [one for one in others if one in accounts and accounts[one].currency == source.currency]
         other = self.random.choice(alike if alike and self.chance(0.9) else others)
         target = accounts.get(other, source)
-        edges = [source.balance - source.floor, source.balance, target.ceiling - target.balance]
+        free = source.balance - self.naive.held(name)
+        edges = [free - source.floor, free, target.ceiling - target.balance - self.naive.incoming(other)]
         edges = [edge for edge in edges if edge < 1000 or self.chance(2 * self.edges)]
         amount = self.near(*edges, lowest=1) if edges and self.chance(0.4) else self.random.randint(1, 30)
         return {"kind": "transfer", "source": name, "target": other, "amount": amount} | self.code(source.currency)

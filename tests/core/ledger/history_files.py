@@ -1,13 +1,14 @@
 """History files as plain values: what a driver does for a ledger, without a disk."""
 
 from bisect import bisect_left, bisect_right
-from collections import Counter
+from math import inf
 
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
+    BalancesRead,
     BalancesWanted,
     Filed,
     FiledTransfer,
@@ -48,7 +49,7 @@ class Files:
             transfer = filed_transfer(state.transfer_rows(row, row + 1), state.entry_rows(row, row + 1))
             after = []
             for number, sign in ((transfer.source, -1), (transfer.target, 1)):
-                balance = balances.get(number, state.first_balance(number))
+                balance = balances.get(number, state.first_balances()[number])
                 balances[number] = balance + sign * transfer.record.amount * (transfer.record.status is OK)
                 after.append(balances[number])
             if row == len(self.transfers):
@@ -80,15 +81,16 @@ class Files:
         return self._rows(wanted) if isinstance(wanted, RowsWanted) else self._page(wanted)
 
     def _past_balances(self, wanted):
-        """Take back the transfers that came after the log index."""
-        balances = Counter(
-            {number: one.balance for number, one in zip(wanted.numbers, wanted.page.records, strict=True)}
-        )
-        for transfer in self.transfers[self._first_row(wanted.at_index + 1) : wanted.end]:
+        """Take back the transfers that came after the moment, or add those before it."""
+        index, time_ns = wanted.moment.index or inf, wanted.moment.time_ns or inf
+        records = [transfer.record for transfer in self.transfers]
+        goal = next(row for row, one in enumerate(records) if one.index > index or one.time_ns >= time_ns)
+        balances, sign = wanted.balances[:], 1 if wanted.row < goal else -1
+        for transfer in self.transfers[min(goal, wanted.row) : max(goal, wanted.row)][::sign]:
             if transfer.record.status is OK:
-                balances[transfer.source] += transfer.record.amount
-                balances[transfer.target] -= transfer.record.amount
-        return PageRead((), tuple([balances[number] for number in wanted.numbers]), None, None, 0)
+                balances[transfer.source] -= sign * transfer.record.amount
+                balances[transfer.target] += sign * transfer.record.amount
+        return BalancesRead(wanted, balances, goal, goal, records[goal].index)
 
     def _rows(self, wanted):
         transfers, returned = {}, {}
@@ -96,7 +98,8 @@ class Files:
             record = transfer.record
             reverses = record.status is OK and record.reverses in wanted.ids
             is_extra = row in self.extra_rows and len(wanted.ids) % 3
-            if record.tx_id in wanted.ids or is_extra or (reverses and not wanted.entries):
+            changes = record.status is OK and record.optional.get("hold") in wanted.ids
+            if record.tx_id in wanted.ids or is_extra or ((reverses or changes) and not wanted.entries):
                 transfers[row] = transfer
             if reverses:
                 amount, count = returned.get(record.reverses, (0, 0))
@@ -156,7 +159,7 @@ def matches(query, record):
     return (
         has_text
         and (not query.statuses or record.status in query.statuses)
-        and record.kind in (query.kinds or ["transfer"])
+        and record.kind in (query.kinds or ["transfer", "capture"])
         and query.reference in ("", record.optional.get("reference"))
         and (not (first or last) or (day != "" and first <= day <= (last or day)))
     )
@@ -216,7 +219,7 @@ class FiledLedger:
         return outcomes
 
     def read(self, query):
-        while isinstance(answer := self.ledger.read(query), RowsWanted):
+        while isinstance(answer := self.ledger.read(query), RowsWanted | BalancesWanted):
             self.meanwhile()
             self.ledger.supply(self.files.answer(answer))
         if isinstance(answer, PageWanted):

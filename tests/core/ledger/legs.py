@@ -13,6 +13,25 @@ def pay(source, target, amount, **values):
     return Leg(LegKind.TRANSFER, source, target, amount, values)
 
 
+def hold(source, target, amount, **values):
+    return Leg(LegKind.HOLD, source, target, amount, values)
+
+
+def capture(hold_id, source, target, amount=None, **values):
+    """Without an amount: the rest."""
+    return _of_hold(LegKind.CAPTURE, hold_id, source, target, amount, values)
+
+
+def release(hold_id, source, target, amount=None, **values):
+    return _of_hold(LegKind.RELEASE, hold_id, source, target, amount, values)
+
+
+def _of_hold(kind, hold_id, source, target, amount, values):
+    return Leg(
+        kind, source, target, amount or 0, {"hold": hold_id, **({"rest": True} if amount is None else {}), **values}
+    )
+
+
 def open_(account, **values):
     return Leg(LegKind.OPEN, account, values=packed(values))
 
@@ -27,6 +46,10 @@ def check(account, **values):
 
 def currency(code, exponent, **values):
     return Leg(LegKind.CURRENCY, values={"currency": code, "exponent": exponent, **values})
+
+
+def close_period(last_day, **values):
+    return Leg(LegKind.CLOSE_PERIOD, values={"last_day": last_day, **values})
 
 
 def transaction(tx_id, *legs, **values):

@@ -1,116 +1,44 @@
 """The bank, written to be checked by eye against docs/guarantees.md: dicts of accounts and rows, one command at a time.
 
-It knows nothing of columns, numbers, batches or digests, and checks its input by rules of its own. A transaction keeps
-a copy of the bank, and goes back to it if a leg is refused. The real ledger must agree with it on every answer.
+It knows nothing of columns, numbers, batches or digests. A transaction keeps a copy of the bank, and goes back to it if
+a leg is refused. It keeps no sums: what is held, and what a velocity limit has used, is added up whenever it is needed.
+The real ledger must agree with it on every answer.
 
-A leg is a dict with its `kind` and the fields of proto/ledger.proto that are set. A leg with one account has it in
-`source`. Labels are dicts. An answer is a reason in small letters, such as "insufficient funds: 30".
+`naive_input` says what a leg is. An answer is a reason in small letters, such as "insufficient funds: 30".
 """
 
-import re
-import unicodedata
 from dataclasses import dataclass, field, replace
-from datetime import date
+from datetime import datetime, timedelta, timezone
 
-INT64_MIN, INT64_MAX = -(2**63), 2**63 - 1
+from tests.core.ledger.naive_input import (
+    INT64_MAX,
+    INT64_MIN,
+    Limit,
+    few_labels,
+    good_customer,
+    good_id,
+    good_transaction,
+)
 
-TEXTS = {"memo", "reference", "value_date"}
-SETTINGS = {"floor", "ceiling", "state", "account_labels"}
-TESTS = {"balance_min", "balance_max", "available_min", "available_max"}
-FIELDS = {
-    "transfer": {"source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force"},
-    "open": {"source", "currency", "exist_ok", *SETTINGS},
-    "update": {"source", *SETTINGS},
-    "check": {"source", *TESTS},
-    "currency": {"currency", "exponent", "is_default"},
-}
-
-
-# What is well formed
+SIDES = {"source": "out", "target": "in"}
+Use = tuple[Limit, int, int, int]  # a limit, the amount and the count that are used of it, and the end of its period
 
 
-def good_text(text: str, bytes_max: int) -> bool:
-    try:
-        size = len(text.encode("utf-8"))
-    except UnicodeEncodeError:
-        return False
-    return size <= bytes_max and not any(unicodedata.category(letter) == "Cc" for letter in text)
+def period_end(limit: Limit, time_ns: int) -> int:
+    now = datetime.fromtimestamp(time_ns // 10**9, timezone(timedelta(minutes=limit.utc_offset_minutes)))
+    end = now.replace(hour=0, minute=0, second=0) + timedelta(days=1)
+    while (limit.period == "week" and end.isoweekday() != 1) or (limit.period == "month" and end.day != 1):
+        end += timedelta(days=1)
+    return int(end.timestamp()) * 10**9
 
 
-def good_id(text: str) -> bool:
-    return text != "" and good_text(text, 128)
+def earliest_today(time_ns: int) -> str:
+    """The date at UTC-12, where each day ends last."""
+    return datetime.fromtimestamp(time_ns // 10**9, timezone(timedelta(hours=-12))).date().isoformat()
 
 
-def good_customer(text: str) -> bool:
-    return good_id(text) and text[0] != "@"
-
-
-def good_date(text: str) -> bool:
-    try:
-        return date.fromisoformat(text).isoformat() == text
-    except ValueError:
-        return False
-
-
-def few_labels(labels: dict[str, str]) -> bool:
-    return len(labels) <= 16 and good_text("".join([*labels, *labels.values()]), 512)
-
-
-def good_labels(labels: dict[str, str]) -> bool:
-    return few_labels(labels) and all(key != "" and "=" not in key for key in labels)
-
-
-def good_number(number: int) -> bool:
-    return INT64_MIN <= number <= INT64_MAX
-
-
-GOOD = {
-    "source": good_customer,
-    "target": good_customer,
-    "amount": lambda amount: 1 <= amount <= INT64_MAX,
-    "memo": lambda memo: good_text(memo, 256),
-    "reference": lambda reference: good_text(reference, 128),
-    "reverses": good_id,
-    "value_date": good_date,
-    "currency": lambda code: re.fullmatch("[A-Z][A-Z0-9]{1,11}", code),
-    "exponent": lambda exponent: 0 <= exponent <= 9,
-    "state": lambda state: state in ("open", "no-debits", "no-credits", "frozen", "closed"),
-    "labels": lambda labels: good_labels(labels) and all(labels.values()),
-    "account_labels": good_labels,
-    **dict.fromkeys(("floor", "ceiling", *TESTS), good_number),
-    **dict.fromkeys(("up_to", "sweep", "force", "exist_ok", "is_default"), bool),
-}
-
-
-def good_fields(fields: dict, allowed: set[str]) -> bool:
-    return all(name in allowed and GOOD[name](value) for name, value in fields.items())
-
-
-def good_leg(leg: dict) -> bool:
-    fields = dict(leg)
-    kind = fields.pop("kind")
-    if kind not in FIELDS or not good_fields(fields, FIELDS[kind] | TEXTS):
-        return False
-    if kind == "transfer":
-        if not {"source", "target", "amount"} <= leg.keys() or leg["source"] == leg["target"]:
-            return False
-        return not ("force" in leg or "reverses" in leg) if "up_to" in leg else "sweep" not in leg
-    if kind == "currency":
-        return "currency" in leg and "exponent" in leg and ("is_default" not in leg or leg["exponent"] == 2)
-    if kind == "open" and not all(leg.get("account_labels", {}).values()):
-        return False
-    if (kind == "update" and SETTINGS.isdisjoint(leg)) or (kind == "check" and TESTS.isdisjoint(leg)):
-        return False
-    return "source" in leg and leg.get("floor", INT64_MIN) <= leg.get("ceiling", INT64_MAX)
-
-
-def good_transaction(tx_id: str, legs: list[dict], shared: dict) -> bool:
-    if not good_id(tx_id) or not 1 <= len(legs) <= 1000 or (len(legs) > 1 and not good_text(tx_id, 123)):
-        return False
-    return good_fields(shared, {*TEXTS, "labels"}) and all(map(good_leg, legs))
-
-
-# The bank
+def expiry(leg: dict, time_ns: int) -> int | None:
+    return None if "never_expires" in leg else time_ns + leg.get("expires_in_ms", 7 * 86_400_000) * 10**6
 
 
 @dataclass(frozen=True)
@@ -124,10 +52,25 @@ class Account:
     state: str = "open"
     labels: dict[str, str] = field(default_factory=dict)
     updated: int = 0
+    # In the order in which they are tested. Each has the ids that it has counted, with the ends of their periods.
+    velocity: dict[Limit, dict[str, int]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Hold:
+    source: str
+    target: str
+    caller: str
+    amount: int
+    expires: int | None
+    captured: int = 0
+    released: int = 0
+    expired: int = 0
+    changes: tuple[str, ...] = ()  # the rows after its own
 
     @property
-    def available(self) -> int:
-        return min(max(self.balance - self.floor, 0), INT64_MAX)
+    def held(self) -> int:
+        return self.amount - self.captured - self.released - self.expired
 
 
 @dataclass(frozen=True)
@@ -139,6 +82,9 @@ class Row:
     moved: int = 0
     missing: tuple[str, ...] = ()
     accounts: tuple[str, ...] = ()  # whose history shows it: those that it names, and that existed right afterwards
+    held: int = 0  # what its hold has after it
+    released: int = 0
+    exceeded: Use | None = None
 
 
 @dataclass(frozen=True)
@@ -151,27 +97,65 @@ class Done:
     missing: tuple[str, ...] = ()
     repeated: bool = False
     amounts: tuple[int, ...] = ()
+    exceeded: Use | None = None
 
 
 class Refused(Exception):
-    def __init__(self, answer: str, missing: tuple[str, ...] = ()) -> None:
-        self.answer, self.missing = answer, missing
+    def __init__(self, answer: str, missing: tuple[str, ...] = (), exceeded: Use | None = None) -> None:
+        self.answer, self.missing, self.exceeded = answer, missing, exceeded
 
 
 @dataclass
 class NaiveBank:
     index: int = 0  # of the entry that is being applied; the test sets it
+    time: int = 0  # likewise, in nanoseconds
     accounts: dict[str, Account] = field(default_factory=lambda: {"@opening": Account(0)})
     exponents: dict[str, int] = field(default_factory=lambda: {"": 2})
     default_code: str = ""
-    rows: dict[str, Row] = field(default_factory=dict)
+    rows: dict[str, Row] = field(default_factory=dict)  # an expiry has no id, so its key is a text that no id can be
+    holds: dict[str, Hold] = field(default_factory=dict)  # also those that have ended
     requests: dict[str, tuple[tuple[str, int], str]] = field(default_factory=dict)
+    closings: tuple[tuple[str, int], ...] = ()  # the last day and the log index of each leg that closed further days
     currencies_max: int = 1000
     reversals_max: int = 100
+    holds_max: int = 1_000_000
+    holds_shared: int = 900_000
+    caller_holds_few: int = 1000
+    parts_max: int = 100
+    expiries_max: int = 1000
 
     @property
     def balances(self) -> dict[str, int]:
         return {name: account.balance for name, account in self.accounts.items()}
+
+    @property
+    def open_holds(self) -> dict[str, Hold]:
+        return {id_: hold for id_, hold in self.holds.items() if hold.held}
+
+    def is_due(self, hold: Hold) -> bool:
+        return hold.expires is not None and hold.expires <= self.time
+
+    def is_closed(self, day: str) -> bool:
+        return any(day <= last_day for last_day, _ in self.closings)
+
+    def held(self, name: str) -> int:
+        return sum(hold.held for hold in self.holds.values() if hold.source == name)
+
+    def incoming(self, name: str) -> int:
+        return sum(hold.held for hold in self.holds.values() if hold.target == name)
+
+    def available(self, name: str) -> int:
+        return min(max(self.accounts[name].balance - self.held(name) - self.accounts[name].floor, 0), INT64_MAX)
+
+    def uses(self, name: str, direction: str) -> list[Use]:
+        """A hold counts with what it has not given back, and not at all once it has given back everything (K44)."""
+        uses = []
+        for limit, counted in self.accounts[name].velocity.items():
+            end = period_end(limit, self.time)
+            ids = [id_ for id_ in counted if counted[id_] == end]
+            amounts = [hold.held + hold.captured if (hold := self.holds.get(i)) else self.rows[i].moved for i in ids]
+            uses.append((limit, sum(amounts), sum(amount > 0 for amount in amounts), end))
+        return [use for use in uses if use[0].direction == direction]
 
     def change(self, name: str, **changes: object) -> None:
         self.accounts[name] = replace(self.accounts[name], **changes)
@@ -185,6 +169,16 @@ class NaiveBank:
         return [self.accounts[name] for name in names]
 
     # Commands
+
+    def expire(self) -> None:
+        """Call this at the beginning of each entry that has commands (K40)."""
+        due = [id_ for id_, hold in self.open_holds.items() if self.is_due(hold)]
+        for id_ in sorted(due, key=lambda id_: self.holds[id_].expires)[: self.expiries_max]:
+            hold, key = self.holds[id_], f"\0{id_}"
+            sent = {"kind": "expire", "source": hold.source, "target": hold.target, "hold": id_}
+            sent["currency"] = self.accounts[hold.source].currency
+            self.rows[key] = Row(sent, self.index, "", accounts=(hold.source, hold.target), released=hold.held)
+            self.holds[id_] = replace(hold, expired=hold.held, changes=(*hold.changes, key))
 
     def create(self, account: str, initial: int, request_id: str | None) -> str:
         fields = (account, initial)
@@ -230,23 +224,27 @@ class NaiveBank:
         rows = [self.rows[id_] for id_ in sent][-len(legs) :]
         for number, row in enumerate(rows, 1):
             if row.answer not in ("ok", "other leg refused"):
-                return Done(row.answer, row.index, number, row.missing, repeated)
-        amounts = tuple(row.moved for row in rows) if any("up_to" in leg for leg in legs) else ()
-        return Done("ok", rows[0].index, repeated=repeated, amounts=amounts)
+                return Done(row.answer, row.index, number, row.missing, repeated, exceeded=row.exceeded)
+        amounts = [{"hold": row.held, "release": row.released}.get(row.sent["kind"], row.moved) for row in rows]
+        is_unknown = any("up_to" in leg or "rest" in leg for leg in legs)
+        return Done("ok", rows[0].index, repeated=repeated, amounts=tuple(amounts) if is_unknown else ())
 
     def same(self, one: dict, other: dict) -> bool:
         one, other = (leg | {"currency": self.meaning(leg.get("currency", ""))} for leg in (one, other))
         return one == other
 
     def record(self, sent: dict[str, dict], caller: str, unforced) -> None:
-        before = dict(self.accounts), dict(self.exponents), self.default_code
+        before = dict(self.accounts), dict(self.holds), dict(self.exponents), self.default_code, self.closings
         for id_, leg in sent.items():
             try:
-                self.rows[id_] = Row(leg, self.index, caller, moved=self.run(leg, unforced))
+                is_late = leg["kind"] != "transaction" and "value_date" in leg and self.is_closed(leg["value_date"])
+                self.rows[id_] = Row(leg, self.index, caller, **self.run(id_, leg, caller, unforced))
+                if is_late:  # after all other rules (K46)
+                    raise Refused("period closed")
             except Refused as refused:
-                self.accounts, self.exponents, self.default_code = before
+                self.accounts, self.holds, self.exponents, self.default_code, self.closings = before
                 self.rows |= {other: Row(sent[other], self.index, caller, "other leg refused") for other in sent}
-                self.rows[id_] = Row(leg, self.index, caller, refused.answer, missing=refused.missing)
+                self.rows[id_] = replace(self.rows[id_], **vars(refused))
                 break
         for id_, leg in sent.items():
             named = [leg[side] for side in ("source", "target") if leg.get(side) in self.accounts]
@@ -254,11 +252,20 @@ class NaiveBank:
 
     # Legs
 
-    def run(self, leg: dict, unforced) -> int:
-        """Return the money that the leg moved, or raise Refused."""
+    def run(self, id_: str, leg: dict, caller: str, unforced) -> dict[str, int]:
+        """Return the figures of the leg's row, or raise Refused. The rules are in the order of K26, K38 and K39."""
+        forced = [side for side in SIDES if "force" in leg and leg[side] not in unforced]
+        if "target" in leg:
+            self.check_accounts(leg)
         match leg["kind"]:
             case "transfer":
-                return self.move(leg, unforced)
+                if "reverses" in leg and leg["amount"] > (left := self.left_to_reverse(leg)):
+                    raise Refused(f"invalid reversal: {left}")
+                return {"moved": self.move(leg, self.admit(id_, leg, forced))}
+            case "hold":
+                return {"held": self.reserve(id_, leg, caller, forced)}
+            case "capture" | "release":
+                return self.settle(id_, leg, forced)
             case "open":
                 self.open(leg)
             case "update":
@@ -269,38 +276,107 @@ class NaiveBank:
                 self.check(leg)
             case "currency":
                 self.add_currency(leg["currency"], leg["exponent"], "is_default" in leg)
-        return 0
+            case "close_period":
+                self.close_period(leg["last_day"])
+        return {}
 
-    def move(self, leg: dict, unforced) -> int:
-        """The rules are in the order of K26."""
+    def close_period(self, last_day: str) -> None:
+        if last_day >= earliest_today(self.time):
+            raise Refused("period not over")
+        if not self.is_closed(last_day):
+            self.closings += ((last_day, self.index),)
+
+    def check_accounts(self, leg: dict) -> None:
         source, target = self.existing(leg["source"], leg["target"])
-        source_forced, target_forced = ("force" in leg and leg[side] not in unforced for side in ("source", "target"))
-        amount = leg["amount"]
         if "closed" in (source.state, target.state):
             raise Refused("account closed")
         if not source.currency == target.currency == self.meaning(leg.get("currency", "")):
             raise Refused("currency mismatch")
-        if "reverses" in leg and amount > (left := self.left_to_reverse(leg)):
-            raise Refused(f"invalid reversal: {left}")
-        if source.state in ("frozen", "no-debits") and not source_forced:
-            raise Refused("account frozen")
-        if target.state in ("frozen", "no-credits") and not target_forced:
-            raise Refused("account frozen")
-        if "up_to" in leg:
-            amount = min(amount, source.available, source.balance if "sweep" in leg else amount)
-            if amount <= 0:
-                return 0
-        if source.floor != INT64_MIN and not source_forced and source.balance - amount < source.floor:
-            raise Refused(f"insufficient funds: {source.available}")
-        if source.balance - amount < INT64_MIN:
-            raise Refused("limit exceeded")
-        if target.ceiling != INT64_MAX and not target_forced and target.balance + amount > target.ceiling:
-            raise Refused(f"ceiling exceeded: {max(target.ceiling - target.balance, 0)}")
-        if target.balance + amount > INT64_MAX:
-            raise Refused("limit exceeded")
-        self.change(leg["source"], balance=source.balance - amount)
-        self.change(leg["target"], balance=target.balance + amount)
+
+    def check_freeze(self, leg: dict, forced: list[str]) -> None:
+        for side, barring in ("source", "no-debits"), ("target", "no-credits"):
+            if self.accounts[leg[side]].state in ("frozen", barring) and side not in forced:
+                raise Refused("account frozen")
+
+    def admit(self, id_: str, leg: dict, forced: list[str]) -> int:
+        """Return the amount that a transfer or a hold may take, and let the velocity limits count it."""
+        self.check_freeze(leg, forced)
+        if not (amount := self.most(leg) if "up_to" in leg else leg["amount"]):
+            return 0
+        self.check_bounds(leg, amount, forced)
+        for side, direction in SIDES.items():
+            if side not in forced and "reverses" not in leg:
+                self.count(id_, leg[side], direction, amount)
         return amount
+
+    def most(self, leg: dict) -> int:
+        name = leg["source"]
+        rooms = [leg["amount"], self.available(name)]
+        if "sweep" in leg:
+            rooms.append(self.accounts[name].balance - self.held(name))
+        for limit, amount, count, _ in self.uses(name, "out"):
+            if limit.amount is not None:
+                rooms.append(limit.amount - amount)
+            if limit.count is not None and count >= limit.count:
+                rooms.append(0)
+        return max(min(rooms), 0)
+
+    def check_bounds(self, leg: dict, amount: int, forced: list[str]) -> None:
+        source, target = self.existing(leg["source"], leg["target"])
+        held, incoming = self.held(leg["source"]) + amount, self.incoming(leg["target"]) + amount
+        if source.floor != INT64_MIN and "source" not in forced and source.balance - held < source.floor:
+            raise Refused(f"insufficient funds: {self.available(leg['source'])}")
+        if source.balance - held < INT64_MIN:
+            raise Refused("limit exceeded")
+        if target.ceiling != INT64_MAX and "target" not in forced and target.balance + incoming > target.ceiling:
+            raise Refused(f"ceiling exceeded: {max(target.ceiling - target.balance - incoming + amount, 0)}")
+        if target.balance + incoming > INT64_MAX or (leg["kind"] == "hold" and max(held, incoming) > INT64_MAX):
+            raise Refused("limit exceeded")
+
+    def count(self, id_: str, name: str, direction: str, amount: int) -> None:
+        for use in self.uses(name, direction):
+            limit, used, count, end = use
+            if limit.amount is not None and used + amount > limit.amount:
+                raise Refused("velocity exceeded", exceeded=use)
+            if limit.count is not None and count + 1 > limit.count:
+                raise Refused("velocity exceeded", exceeded=use)
+            if used + amount > INT64_MAX:
+                raise Refused("limit exceeded")
+            velocity = self.accounts[name].velocity
+            self.change(name, velocity=velocity | {limit: velocity[limit] | {id_: end}})
+
+    def move(self, leg: dict, amount: int) -> int:
+        self.change(leg["source"], balance=self.accounts[leg["source"]].balance - amount)
+        self.change(leg["target"], balance=self.accounts[leg["target"]].balance + amount)
+        return amount
+
+    def reserve(self, id_: str, leg: dict, caller: str, forced: list[str]) -> int:
+        callers = [hold.caller for hold in self.open_holds.values()]
+        has_many = caller and callers.count(caller) >= self.caller_holds_few
+        if len(callers) >= (self.holds_shared if has_many else self.holds_max):
+            raise Refused("too many holds")
+        if amount := self.admit(id_, leg, forced):
+            self.holds[id_] = Hold(leg["source"], leg["target"], caller, amount, expiry(leg, self.time))
+        return amount
+
+    def settle(self, id_: str, leg: dict, forced: list[str]) -> dict[str, int]:
+        hold = self.open_holds.get(leg["hold"])
+        if hold is None or self.is_due(hold) or (hold.source, hold.target) != (leg["source"], leg["target"]):
+            raise Refused("hold not open")
+        amount = leg.get("amount", hold.held)
+        if amount > hold.held:
+            raise Refused(f"hold exceeded: {hold.held}")
+        if leg["kind"] == "release":
+            moved, released = 0, amount
+        else:
+            moved, released = amount, 0 if "keep_open" in leg else hold.held - amount
+        after = replace(hold, captured=hold.captured + moved, released=hold.released + released)
+        if after.held and len(hold.changes) >= self.parts_max:
+            raise Refused("too many hold parts")
+        if leg["kind"] == "capture":
+            self.check_freeze(leg, forced)
+        self.holds[leg["hold"]] = replace(after, changes=(*hold.changes, id_))
+        return {"moved": self.move(leg, moved), "held": after.held, "released": released}
 
     def reversals(self, tx_id: str) -> dict[str, int]:
         """The amounts that were returned of this transfer, by the ids of the transfers that did so."""
@@ -326,18 +402,22 @@ class NaiveBank:
         self.configure(leg)
 
     def configure(self, leg: dict) -> None:
-        account = self.accounts[leg["source"]]
-        if leg.get("state") == "closed" and account.balance != 0:
+        name = leg["source"]
+        account = self.accounts[name]
+        if leg.get("state") == "closed" and (account.balance or self.held(name) or self.incoming(name)):
             raise Refused("account not empty")
         labels = {key: value for key, value in (account.labels | leg.get("account_labels", {})).items() if value}
         if not few_labels(labels):
             raise Refused("too many labels")
-        named = {name: leg[name] for name in ("floor", "ceiling", "state") if name in leg}
-        self.change(leg["source"], labels=labels, **named)
+        self.change(name, labels=labels, **{key: leg[key] for key in ("floor", "ceiling", "state") if key in leg})
+        if "velocity" in leg:
+            counted = {old._replace(amount=0, count=0): ids for old, ids in account.velocity.items()}
+            limits = sorted(leg["velocity"], key=lambda limit: ["day", "month", "week"].index(limit.period))
+            self.change(name, velocity={new: counted.get(new._replace(amount=0, count=0), {}) for new in limits})
 
     def check(self, leg: dict) -> None:
         [account] = self.existing(leg["source"])
-        for name, found in (("balance", account.balance), ("available", account.available)):
+        for name, found in (("balance", account.balance), ("available", self.available(leg["source"]))):
             if not leg.get(f"{name}_min", INT64_MIN) <= found <= leg.get(f"{name}_max", INT64_MAX):
                 raise Refused(f"check failed: {found}")
 

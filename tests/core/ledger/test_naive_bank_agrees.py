@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from tests.core.ledger.bank import WORDS, Bank, batch, create, said
-from tests.core.ledger.naive_bank import INT64_MAX, INT64_MIN, NaiveBank
+from tests.core.ledger.naive_bank import NaiveBank
+from tests.core.ledger.naive_input import INT64_MAX, INT64_MIN
 
 ACCOUNTS = ["a", "b", "c", "ä", "@opening", "@fees", "", "x\x00", "é" * 65]
 TX_IDS = ["t1", "t2", "t3", "t4", "t5", "t6", "ü", "", "t\n1", "\x9f", "t" * 129]

@@ -7,6 +7,7 @@ from random import Random
 import attrs
 import pytest
 
+from bankd.auth.roles import Rights, Role
 from bankd.client.core import dry_run as requests
 from bankd.client.core.pending import Call
 from bankd.core.labels import pack_labels
@@ -25,6 +26,7 @@ from bankd.core.ledger.queries import DryRun
 from bankd.core.ledger.reads import dry_runs
 from bankd.core.ledger.state import transfers
 from bankd.errors import IdConflict, Refusal
+from bankd.node.admission.writes import with_rights
 from bankd.pb import dry_run_pb2
 from bankd.types import LINEARIZABLE, NO_FLOOR, LegKind
 from bankd.wire import client_codec
@@ -124,31 +126,32 @@ def step_of(command):
     return requests.Step(command, Call(METHODS[type(command)], body, lambda answer: [answer]))
 
 
-def answer(ledger, body, meanwhile=lambda: None):
+def answer(ledger, body, meanwhile=lambda: None, clock_ns=None, caller=""):
     """Answer as a node does. `meanwhile` happens between any two steps."""
     request = decode_request(Method.DRY_RUN, body)
     if isinstance(request, Refusal):
         return request
-    while not ledger.prepare(request.query):
+    request = with_rights(request, Rights(Role.ADMIN, caller=caller))
+    while not ledger.prepare(request.query, clock_ns):
         meanwhile()
     return encode_response(Method.DRY_RUN, request, ledger.read(request.query))
 
 
-def dry_run(ledger, commands, at_index=0, meanwhile=lambda: None):
+def dry_run(ledger, commands, at_index=0, meanwhile=lambda: None, **of_node):
     run = requests.DryRunRequests(list(map(step_of, commands)), LINEARIZABLE, at_index)
     for call in run.calls():
-        call.decode(answer(ledger, call.body, meanwhile))
+        call.decode(answer(ledger, call.body, meanwhile, **of_node))
     run.results = [RequestConflict(one.differs) if isinstance(one, IdConflict) else one for one in run.results]
     return run
 
 
-def real_answers(bank, commands):
-    """Apply the commands as the next entry, with the time of the last one, as a dry run does.
+def real_answers(bank, commands, clock_ns=0):
+    """Apply the commands as the next entry, at the time of the clock or of the last entry, as a dry run does.
 
     Commands that are applied together would list the currencies that later ones add, so unreadable ones part them.
     """
     ledger, parted = bank.ledger, [one for command in commands for one in (command, Unreadable())]
-    outcomes = ledger.apply(ledger.applied_index + 1, ledger.last_time_ns, parted)[::2]
+    outcomes = ledger.apply(ledger.applied_index + 1, clock_ns, parted)[::2]
     return [one if isinstance(one, RequestConflict) else encode_response(0, None, one) for one in outcomes]
 
 

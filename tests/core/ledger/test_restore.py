@@ -37,6 +37,7 @@ def assert_same_state(one, other):
     assert everything_read(one) == everything_read(other)
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=150)
 @given(entries, entries)
 def test_a_restored_ledger_answers_all_that_follows_like_the_original(earlier, later):
@@ -279,7 +280,7 @@ def one_value_changed(draw):
     at = draw(st.integers(0, len(blocks) - 1))
     columns = attrs.asdict(blocks[at], recurse=False)
     is_drawn = {
-        name: name not in ("digest", "unknown_pairs", "currencies") and column not in ({}, None)
+        name: name not in ("digest", "unknown_pairs", "currencies") and column not in ({}, (), None)
         for name, column in columns.items()
     }
     name = draw(st.sampled_from([name for name in columns if is_drawn[name]]))

@@ -15,7 +15,7 @@ from bankd.core.ledger.validation import (
 from bankd.errors import Code
 from bankd.types import BATCH_TRANSFERS_MAX
 from tests.core.ledger.bank import batch, create
-from tests.core.ledger.naive_bank import INT64_MAX, good_customer, good_id
+from tests.core.ledger.naive_input import INT64_MAX, good_customer, good_id
 from tests.core.ledger.test_state import any_int, any_text
 
 BAD_IDS = {

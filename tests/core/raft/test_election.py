@@ -5,7 +5,7 @@ Complete examples are in golden/raft.
 
 import pytest
 
-from bankd.core.raft.messages import HardState, HeartbeatResponse, TimeoutNow, VoteRequest, VoteResponse
+from bankd.core.raft.messages import Configuration, HardState, HeartbeatResponse, TimeoutNow, VoteRequest, VoteResponse
 from bankd.core.raft.ready import MessageIgnored, Role
 from tests.core.nodes import Draws, node_ids
 from tests.core.raft.cluster import Cluster
@@ -233,3 +233,20 @@ def test_healed_cluster_with_pre_vote_and_check_quorum_always_elects(terms):  # 
         cluster.start(name)
     cluster.pass_time(60)
     assert cluster.leader() is not None
+
+
+@pytest.mark.parametrize(
+    ("settings", "role"),
+    [
+        ({"configuration": Configuration(frozenset({N1}))}, Role.LEADER),
+        ({"configuration": Configuration(frozenset({N1})), "refilling": 7}, Role.FOLLOWER),
+        ({"configuration": Configuration(frozenset({N1}), learners=frozenset({N2}))}, Role.FOLLOWER),
+        ({}, Role.FOLLOWER),
+    ],
+)
+def test_only_a_sound_node_without_other_members_leads_before_its_election_timeout(settings, role):
+    raft = node(**settings)
+    for _ in range(2):
+        raft.campaign_if_alone()
+        finish_writes(raft)
+    assert (raft.role, raft.term) == (role, int(role is Role.LEADER))

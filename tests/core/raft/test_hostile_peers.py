@@ -1,5 +1,6 @@
 """Whatever a peer sends, a node neither raises nor breaks its own promises."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -72,6 +73,7 @@ def refilling():
 starts = st.sampled_from([follower, candidate, busy_leader, refilling])
 
 
+@pytest.mark.long
 @settings(max_examples=400, deadline=None)
 @given(starts, st.lists(messages, max_size=12))
 def test_no_sequence_of_messages_raises_or_reverts_anything(start, sequence):

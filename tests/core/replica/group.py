@@ -10,7 +10,7 @@ from functools import partial
 
 import attrs
 
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import GetBalance
 from bankd.core.raft.core import ConfigurationCodec, Raft, RaftOptions
@@ -25,6 +25,7 @@ from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec
 from bankd.wire.entries import decode_batch, decode_configuration, encode_batch_head, encode_configuration, wrap_command
 from bankd.wire.methods import Method
+from bankd.wire.transactions import transactions_request
 from tests.core.nodes import Zeros
 
 N1, N2, N3, N4, N5 = (f"n{number}" for number in range(1, 6))
@@ -284,6 +285,9 @@ def raw_of(command):
         case SubmitTransfers():
             body = client_codec.encode_submit_transfers(*attrs.astuple(command, recurse=False))
             return wrap_command(Method.SUBMIT_TRANSFERS, body)
+        case SubmitTransactions():
+            body = transactions_request(command.transactions).SerializeToString()
+            return wrap_command(Method.SUBMIT_TRANSACTIONS, body)
         case _:
             raise AssertionError("no client sends what cannot be read")
 

@@ -5,13 +5,32 @@ The account and the times of a query are not tested here: they choose which rows
 
 from collections.abc import Callable, Collection
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from bankd.core.columns import SEARCHED
 from bankd.core.ledger.queries import ListTransfers
-from bankd.types import LegKind, Reason
+from bankd.types import PAYMENT_KINDS, LegKind, Reason
 
 ValueOf = Callable[[str], Any]  # returns the value of one row in the column with this name, or None if it has none
+
+
+class ExactValue(NamedTuple):
+    """A text that all rows of a list have in one column. It is much faster to search for than to test each row."""
+
+    column: str
+    value: str
+
+
+def exact_value(query: ListTransfers) -> ExactValue | None:
+    """Return the value to search for, if the query names one. A reference is usually rarer than a caller.
+
+    A tenant's query reads the rows of its account instead, or the ends of its pages would show where others have it.
+    """
+    if query.within:
+        return None
+    if query.reference:
+        return ExactValue("reference", query.reference)
+    return ExactValue("caller", query.caller) if query.caller else None
 
 
 def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
@@ -32,15 +51,18 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
         or query.kinds
         or query.text
         or query.reference
+        or query.caller
         or query.value_date_min
         or query.value_date_max
     )
 
 
 def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
-    if (value_of("kind") or LegKind.TRANSFER) not in (query.kinds or (LegKind.TRANSFER,)):
+    if (value_of("kind") or LegKind.TRANSFER) not in (query.kinds or PAYMENT_KINDS):
         return False
     if query.reference and value_of("reference") != query.reference:
+        return False
+    if query.caller and value_of("caller") != query.caller:
         return False
     if query.value_date_min or query.value_date_max:
         day = value_of("value_date")  # these texts sort as their days do

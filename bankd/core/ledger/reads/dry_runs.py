@@ -1,9 +1,11 @@
 """Answer dry runs: copy what their commands name, as of one log index, and decide them on the copy (K37).
 
 1. Ask history files for the ids that they may have.
-2. Copy the currencies and the accounts in one step. That fixes the log index.
+2. Copy the currencies, the accounts and the holds in one step. That fixes the log index and the time.
 3. Copy the recorded rows and requests, step by step. They never change, so later ones only have to be left out.
-4. Lay over this what the client carries from its earlier requests, and decide (`partial_ledger`).
+4. End the holds that the next entry would end first, on a copy of their own. That may free money of the accounts.
+5. Lay over this what the client carries from its earlier requests, and decide (`partial_ledger`). For a tenant,
+   first remove all that it does not see.
 
 The ledger applies further entries between any two steps. If it gets a new history file during the first three, rows may
 have left the memory that were not asked for, so these steps begin again.
@@ -13,17 +15,20 @@ The work of a dry run belongs to its query, and ends with it. So a call that is 
 
 from collections import defaultdict
 from collections.abc import Generator, Sequence
+from itertools import chain
 from typing import Final, TypeVar
 
 import attrs
 
-from bankd.core.ledger.excerpt import Excerpt, Names
+from bankd.core.ledger.commands import SubmitTransactions, is_due
+from bankd.core.ledger.excerpt import FIRST_DRY_HOLD, Excerpt, Names
 from bankd.core.ledger.filed import AS_FOR_ENTRY, Filed, RowsWanted
 from bankd.core.ledger.partial_ledger import STEP_ACCOUNTS, STEP_ROWS, MakeLedger, State, cut, decide
 from bankd.core.ledger.queries import DryRun, DryRunDone
+from bankd.core.ledger.reads.within import hide_accounts, hide_records
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
-from bankd.types import LogIndex, TimeNs
+from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
 
 # To begin with an earlier state, the rows since then are taken back in one step. So many take about 10 ms.
 UNDONE_ROWS_MAX: Final = 50_000
@@ -42,6 +47,16 @@ class _Run:
     result: DryRunDone | RowsWanted | None = None
 
 
+@attrs.frozen
+class _Copy:
+    """What a dry run begins with."""
+
+    excerpt: Excerpt  # it has no hold that is due, because no leg can use one
+    due: Excerpt  # the holds that the next entry would end, with their accounts
+    index: LogIndex
+    end: int  # the first row after that index
+
+
 class DryRuns:
     """Does the steps of dry runs for one ledger."""
 
@@ -51,16 +66,18 @@ class DryRuns:
         self._index, self._time_ns = LogIndex(0), TimeNs(0)  # of the ledger, in the present step
 
     def step(
-        self, query: DryRun, index: LogIndex, time_ns: TimeNs, supplied: RowsWanted | None
+        self, query: DryRun, index: LogIndex, time_ns: TimeNs, supplied: RowsWanted | None, clock_ns: int
     ) -> DryRunDone | RowsWanted | None:
         """Do one step, if one can be done. Return the answer, what history files must be asked, or None.
 
-        The ledger has this index and time, and has read back what `supplied` names.
+        The ledger has this index and time, and has read back what `supplied` names. `clock_ns` is the time that a new
+        entry would get, or 0 if that is not known. Only that of the first step counts.
         """
+        clock_ns = query.progress.setdefault("clock_ns", clock_ns)
         run: _Run | None = query.progress.get("run")
         if run is None or run.owner is not self:  # a snapshot may have replaced the ledger
             # The steps get a copy of the query. In a circle of references, their memory would be freed much later.
-            run = query.progress["run"] = _Run(self, self._steps(attrs.evolve(query)))
+            run = query.progress["run"] = _Run(self, self._steps(attrs.evolve(query), clock_ns))
         if run.result is None or run.result == supplied:
             self._index, self._time_ns = index, time_ns
             try:
@@ -69,26 +86,34 @@ class DryRuns:
                 run.result = end.value
         return None if run.result == supplied else run.result
 
-    def _steps(self, query: DryRun) -> Work[DryRunDone]:
+    def _steps(self, query: DryRun, clock_ns: int) -> Work[DryRunDone]:
         names = Names()
         for command in query.commands:
             names.add(command)
         yield None
-        while (copied := (yield from self._copy(names, query.at_index))) is None:
+        while (copy := (yield from self._copy(query, names, clock_ns))) is None:
             pass
-        excerpt, index = copied
+        excerpt, index = copy.excerpt, copy.index
+        if copy.due.holds:
+            _, freed = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
+            excerpt.overwrite(freed, names)
+        if query.within:
+            hide_records(query.within, excerpt, query.commands)
         excerpt.overwrite(query.carried, names)
-        steps = decide(self._make_ledger, excerpt, index, self._time_ns, query.commands, query.keep)
+        if query.within:
+            hide_accounts(query.within, excerpt)
+        steps = decide(self._make_ledger, excerpt, index, query.commands, query.keep)
         return DryRunDone(index, *(yield from steps))
 
-    def _copy(self, names: Names, at_index: LogIndex) -> Work[tuple[Excerpt, LogIndex] | None]:
-        """Return the excerpt and its log index, or None if a history file came in between."""
+    def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Work[_Copy | None]:
+        """Return the copy, or None if a history file came in between."""
         state = self._state
         filed = state.transfers.filed
         read_back = NOTHING_READ if filed is None else (yield from _read_files(filed, names))
         if state.transfers.filed is not filed:
             return None
-        excerpt, index, end = self._copy_accounts(names, at_index)
+        copy = self._copy_changing(query, names, clock_ns)
+        excerpt, index, end = copy.excerpt, copy.index, copy.end
         excerpt.requests.update(state.copy_requests(names.requests, read_back, index))
         for ids in cut(names.rows, STEP_ROWS):
             copied = len(excerpt.rows)
@@ -97,29 +122,54 @@ class DryRuns:
                 yield None
             if state.transfers.filed is not filed:
                 return None
-        return excerpt, index
+        return copy
 
-    def _copy_accounts(self, names: Names, at_index: LogIndex) -> tuple[Excerpt, LogIndex, int]:
-        """Return the currencies and the accounts, their log index, and the first row after that index."""
-        state, gains = self._state, defaultdict[int, int](int)
+    def _copy_changing(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
+        """Copy all that a later entry may change."""
+        state, gains, at_index = self._state, defaultdict[int, int](int), query.at_index
         accounts, transfers = state.accounts, state.transfers
         numbers, index, end = state.numbers(names.accounts), self._index, len(transfers)
-        if 0 < at_index < index and self._can_go_back(at_index, numbers):
+        # The index of the answer must not tell a tenant when other accounts have changed.
+        seen = [one for one in numbers if accounts.ids[one].startswith(query.within)] if query.within else numbers
+        if 0 < at_index < index and self._can_go_back(at_index, seen):
             index, end, count = at_index, transfers.first_row_behind(at_index), accounts.first_opened_at(at_index + 1)
             numbers = [number for number in numbers if number < count]
             transfers.undo(gains, end)
             gains[OPENING_NUMBER] = sum(accounts.initial_balances(count))
-        return Excerpt(accounts.currencies.by_number, state.copy_accounts(numbers, gains)), index, end
+        # A run keeps its time for as long as it keeps its state.
+        time_ns = (index == at_index and query.carried.totals.time_ns) or max(clock_ns, self._time_ns)
+        callers = {command.caller for command in query.commands if isinstance(command, SubmitTransactions)}
+        totals = state.copy_totals(index, time_ns, FIRST_DRY_HOLD, callers)
+        excerpt = Excerpt(accounts.currencies.by_number, state.copy_accounts(numbers, gains), totals=totals)
+        for id_, (source, target, hold) in state.copy_holds(map(state.holds.find, names.holds)).items():
+            if source in excerpt.accounts and target in excerpt.accounts and not is_due(hold.expires_ns, time_ns):
+                excerpt.holds[id_] = source, target, hold
+        due = state.holds.due(time_ns, EXPIRIES_MAX)
+        freed = state.copy_accounts({number for hold in due for number in (hold.source, hold.target)}, gains)
+        return _Copy(
+            excerpt, Excerpt(excerpt.currencies, freed, holds={**state.copy_holds(due)}, totals=totals), index, end
+        )
 
     def _can_go_back(self, index: LogIndex, numbers: Sequence[int]) -> bool:
-        """Whether these accounts can be had as of this log index. Earlier settings are not kept."""
+        """Whether these accounts can be had as of this log index. Earlier settings, holds and usages are not kept."""
         accounts, transfers = self._state.accounts, self._state.transfers
         row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
+        existing = {number for number in numbers if number < count}
         return (
             (transfers.filed is None or row > transfers.filed.rows)
             and len(transfers) - row + len(accounts.ids) - count <= UNDONE_ROWS_MAX
-            and all(accounts.settings.updated_indexes[number] <= index for number in numbers if number < count)
+            and all(accounts.settings.updated_indexes[number] <= index for number in existing)
+            and not self._have_holds_or_usages_changed(existing, row)
         )
+
+    def _have_holds_or_usages_changed(self, numbers: set[int], begin: int) -> bool:
+        """Whether a row from `begin` on has changed a hold of one of these accounts, or may have counted in a limit."""
+        transfers = self._state.transfers
+        limited = numbers & self._state.accounts.usages.keys()
+        of_holds = transfers.block("held", begin, len(transfers))
+        pairs = list(transfers.accounts_of(begin, len(transfers))) if limited or of_holds else []
+        is_counted = not limited.isdisjoint(chain.from_iterable(pairs))
+        return is_counted or not numbers.isdisjoint(chain.from_iterable(map(pairs.__getitem__, of_holds)))
 
 
 def _read_files(filed: Filed, names: Names) -> Work[ReadBack]:

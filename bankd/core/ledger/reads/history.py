@@ -19,7 +19,7 @@ import attrs
 
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import ListChanges, ListTransfers, NotFound, Position, TransfersPage
-from bankd.core.ledger.reads.conditions import reasons_of, tests_values, values_match
+from bankd.core.ledger.reads.conditions import exact_value, reasons_of, tests_values, values_match
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
@@ -37,11 +37,6 @@ class History:
     _index: AccountIndex = attrs.field(
         default=attrs.Factory(lambda own: AccountIndex(own._accounts, own._transfers), takes_self=True)
     )
-
-    @property
-    def by_account(self) -> AccountIndex:
-        """The index by account, which lists of past accounts use, too."""
-        return self._index
 
     def prepare(self, query: ListTransfers | ListChanges) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
@@ -131,25 +126,32 @@ class History:
         there is none), and how many rows were read.
 
         A row whose values were compared counts as many, because it takes as long.
+
+        A reference or a caller is searched for in its column, unless the account has so few rows that all can be read.
         """
         limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
         by_values = tests_values(query, self._transfers.columns)
         reads_max = VALUES_READ_MAX if by_values else ROWS_READ_MAX if query.statuses else limit
-        rows: Sequence[int]
+        all_rows = range(end - 1, begin - 1, -1) if query.newest_first else range(begin, end)
+        rows: Sequence[int] = all_rows[: reads_max + 1]
         if number is not None:
             rows = self._index.rows_between(number, begin, end, reads_max + 1, newest_first=query.newest_first)
-        elif query.newest_first:
-            rows = range(end - 1, begin - 1, -1)[: reads_max + 1]
-        else:
-            rows = range(begin, end)[: reads_max + 1]
+        exact, searched = exact_value(query), range(0)
+        if exact is not None and (number is None or len(rows) > reads_max):
+            searched = all_rows[:ROWS_READ_MAX]
+            rows = list(islice(self._transfers.rows_with(*exact, searched), reads_max + 1))
         reads = count()
-        read = (row for row, _read in zip(rows[:reads_max], reads, strict=False))
+        read: Iterable[int] = (row for row, _read in zip(rows[:reads_max], reads, strict=False))
+        if searched and number is not None:
+            read = (row for row in read if number in next(self._transfers.accounts_of(row, row + 1)))
         found = list(islice(self._matching(query, read, by_values=by_values), limit + 1))
-        rows_read = next(reads) * (ROWS_READ_MAX // VALUES_READ_MAX if by_values else 1)
+        rows_read = len(searched) + next(reads) * (ROWS_READ_MAX // VALUES_READ_MAX if by_values else 1)
         if len(found) > limit:
             last = found[limit - 1]
         elif len(rows) > reads_max:
             last = rows[reads_max - 1]
+        elif 0 < len(searched) < len(all_rows):
+            last = searched[-1]
         else:
             return found, None, rows_read
         return found[:limit], last if query.newest_first else last + 1, rows_read

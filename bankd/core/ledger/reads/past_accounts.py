@@ -1,84 +1,70 @@
-"""List the accounts as they were at a past log index, so that all pages of a list are of one moment.
+"""List the accounts as they were at a past moment: for a trial balance, and so that all pages of a list are of one.
 
-A list asks for its first page as of now, and for the others as of the index of that page. Any node that has applied
-this index gives the same answer, and keeps nothing for the list.
+A list asks for its first page as of now or of a time, and for the others as of the index of that page. Any node that
+has applied this index gives the same answer. `past_balances` finds the balances.
 
-Mostly few transfers were recorded since, and they are undone. For more of them the balances come from the index by
-account, which takes seconds to make. If some of them have left the memory, the driver reads from history files what
-the accounts held before them (`BalancesWanted`).
+What was held is known only if few rows were recorded since, which are then undone (K41).
 """
 
-from collections import defaultdict
-from collections.abc import Sequence
-from typing import Final
+from collections import Counter
 
 import attrs
 
-from bankd.core.ledger.filed import BalancesWanted, PageRead
-from bankd.core.ledger.queries import AccountsPage, ListAccounts
-from bankd.core.ledger.state.account_index import AccountIndex
-from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.commands import AccountRecord
+from bankd.core.ledger.filed import BalancesWanted
+from bankd.core.ledger.queries import AccountsPage, ListAccounts, Moment
+from bankd.core.ledger.reads.past_balances import Past, PastBalances
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.holds import Holds
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import LogIndex
-
-UNDONE_ROWS_MAX: Final = 20_000  # for one page, which then takes a few milliseconds more
+from bankd.types import LegKind, LogIndex, TimeNs
 
 
 @attrs.define(eq=False)
 class PastAccounts:
-    """Answers the queries that have an `at_index`."""
+    """Answers the queries that have an `at_index` or an `at_ns`."""
 
     _accounts: Accounts
     _transfers: Transfers
-    _index: AccountIndex
+    _balances: PastBalances
+    _holds: Holds
 
-    def prepare(self, query: ListAccounts) -> bool:
+    def prepare(self, query: ListAccounts, applied_index: LogIndex) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
-        if not self._accounts.prepare_page():
-            return False
-        row = max(self._first_row_behind(query), self._transfers.first_row)
-        return self._is_recent(row) or self._index.catch_up_to(row, self._find(query)[0])
+        return self._accounts.prepare_page() and self._step(query, applied_index) is not None
 
-    def page(self, query: ListAccounts) -> AccountsPage | BalancesWanted:
-        """Answer a query. If it needs history files, `filed_accounts` makes the answer of what the driver has read."""
-        numbers, next_after = self._find(query)
-        row, first_row = self._first_row_behind(query), self._transfers.first_row
-        balances = self._balances_before(max(row, first_row), numbers)
-        if OPENING_NUMBER in balances:
-            paid_since = sum(self._accounts.initial_balances(self._count(query)))
-            balances[OPENING_NUMBER] = self._accounts.balances[OPENING_NUMBER] + paid_since
-        records = tuple([self._accounts.record(number, balances[number]) for number in numbers])
-        page = AccountsPage(records, bool(next_after), next_after)
-        return page if row >= first_row else BalancesWanted(page, tuple(numbers), query.at_index, first_row)
-
-    def _find(self, query: ListAccounts) -> tuple[Sequence[int], str]:
-        return self._accounts.find_page(query, count=self._count(query))
-
-    def _count(self, query: ListAccounts) -> int:
-        """Return how many accounts there were, `@opening` included."""
-        return self._accounts.first_opened_at(query.at_index + 1)
-
-    def _first_row_behind(self, query: ListAccounts) -> int:
-        """Return the row of the first transfer since. If that is in a history file, it may be a later one in a file."""
-        row = self._transfers.runs.first_row_behind(LogIndex(query.at_index))
-        return len(self._transfers) if row is None else row
-
-    def _is_recent(self, row: int) -> bool:
-        return len(self._transfers) - row <= UNDONE_ROWS_MAX
-
-    def _balances_before(self, row: int, numbers: Sequence[int]) -> dict[int, int]:
-        """Return what these accounts held before a row that is not in a history file."""
-        if self._is_recent(row):
-            undone = defaultdict[int, int](int)
-            self._transfers.undo(undone, row)
-            return {number: self._accounts.balances[number] + undone[number] for number in numbers}
-        while not self._index.catch_up_to(row, numbers):
+    def page(self, query: ListAccounts, applied_index: LogIndex, time_ns: TimeNs) -> AccountsPage | BalancesWanted:
+        """Answer a query from the state after the entry with this index. `time_ns` is the present time."""
+        while (past := self._step(query, applied_index)) is None:
             pass
-        return {number: self._index.balance_before(number, row) for number in numbers}
+        if isinstance(past, BalancesWanted):
+            return past
+        numbers, next_after = self._accounts.find_page(query, count=past.count)
+        balances = dict(zip(numbers, self._balances.balances_of(past, numbers), strict=True))
+        if query.at_ns:
+            bare = tuple([self._accounts.without_settings(number, balances[number]) for number in numbers])
+            return AccountsPage(bare, bool(next_after), next_after, 0, past.index, query.at_ns > time_ns)
+        records = {number: self._accounts.record(number, balances[number], time_ns) for number in numbers}
+        knows_holds = not self._holds.placed or past.walked is None
+        if knows_holds and self._holds.placed:
+            self._undo_holds(records, past.row)
+        return AccountsPage(tuple(records.values()), bool(next_after), next_after, 0 if knows_holds else applied_index)
 
+    def _step(self, query: ListAccounts, applied_index: LogIndex) -> Past | BalancesWanted | None:
+        return self._balances.step(Moment(query.at_index, query.at_ns), applied_index)
 
-def filed_accounts(wanted: BalancesWanted, read: PageRead) -> AccountsPage:
-    """Return the page with the balances that the driver has read from history files."""
-    pairs = zip(wanted.page.records, read.balances, strict=True)
-    records = tuple([attrs.evolve(record, balance=balance) for record, balance in pairs])
-    return attrs.evolve(wanted.page, records=records)
+    def _undo_holds(self, records: dict[int, AccountRecord], begin: int) -> None:
+        """Give these accounts what was held and incoming before a recent row."""
+        transfers, end = self._transfers, len(self._transfers)
+        pairs = list(transfers.accounts_of(begin, end))
+        held, incoming = Counter[int](), Counter[int]()
+        for place, left in transfers.block("held", begin, end).items():
+            row, (source, target) = begin + place, pairs[place]
+            if source in records or target in records:
+                is_new = transfers.value(row, "kind") == LegKind.HOLD
+                growth = left if is_new else transfers.change((row,), source) - (transfers.value(row, "released") or 0)
+                held[source] += growth
+                incoming[target] += growth
+        for number in records.keys() & {*held, *incoming}:
+            now = records[number]
+            records[number] = attrs.evolve(now, held=now.held - held[number], incoming=now.incoming - incoming[number])

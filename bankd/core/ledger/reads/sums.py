@@ -1,18 +1,22 @@
 """Add up balances for each currency, at one log index (K36).
 
 A million accounts take too long for one turn of a node. So a sum copies the columns that can change, and then goes
-through the copy in steps, between which the ledger applies further entries.
+through the copy in steps, between which the ledger applies further entries. The balances of a past moment come from
+`past_balances`.
 
-Limits: for a million accounts the copy takes 8 MB. So only one sum is computed at a time.
+Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.
 """
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 import attrs
 
 from bankd.core.labels import has_labels
-from bankd.core.ledger.queries import BalanceSum, SumBalances, SumsFound
+from bankd.core.ledger.filed import BalancesWanted
+from bankd.core.ledger.queries import BalanceSum, Moment, SumBalances, SumsFound, selected_prefixes
+from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.types import LogIndex
 
@@ -21,18 +25,33 @@ FINISHED_MAX: Final = 1_024  # sums that were not fetched yet; the call of an ol
 
 
 class Summation:
-    """One sum, of the accounts as they are when it is made."""
+    """One sum, of the accounts as they are when it is made, or of the `past` balances as of an earlier `index`.
 
-    def __init__(self, accounts: Accounts, query: SumBalances, index: LogIndex) -> None:
+    `provisional` is decided when it is made, too. If its time comes between two steps, it may still lack transfers.
+    """
+
+    def __init__(
+        self,
+        accounts: Accounts,
+        query: SumBalances,
+        index: LogIndex,
+        past: Sequence[int] | None = None,
+        *,
+        provisional: bool = False,
+    ) -> None:
         self.query = query
-        self._index = index
+        self._index, self._provisional = index, provisional
+        self._prefixes = selected_prefixes(query.prefix, query.within)
         self._ids, self._currency_numbers = accounts.ids, accounts.settings.currencies  # these only grow
         self._currencies = accounts.currencies.by_number
-        self._balances = accounts.balances.copy()
+        self._is_past = past is not None
+        self._balances = accounts.balances[:] if past is None else past
+        self._held: Sequence[int] = () if self._is_past else accounts.held[:]
+        self._incoming: Sequence[int] = () if self._is_past else accounts.incoming[:]
         self._labels = accounts.settings.copy().labels if query.labels else []
         self._next = OPENING_NUMBER if query.system else OPENING_NUMBER + 1
-        self._sums = [0] * len(self._currencies)
-        self._counts = Counter[int]()
+        self._sums, self._positive_sums = [0] * len(self._currencies), [0] * len(self._currencies)
+        self._counts, self._held_sums, self._incoming_sums = Counter[int](), Counter[int](), Counter[int]()
 
     def step(self) -> SumsFound | None:
         """Add some of the balances. Return the sums if none is left."""
@@ -41,20 +60,33 @@ class Summation:
         numbers = self._matching(begin, end)
         for number in numbers:
             sums[currencies[number]] += balances[number]
+        for number in numbers if self._is_past else ():
+            if balances[number] > 0:
+                self._positive_sums[currencies[number]] += balances[number]
+        for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
+            for number in numbers if any(column[begin:end]) else ():
+                totals[currencies[number]] += column[number]
         self._counts.update(map(currencies.__getitem__, numbers))
         self._next = end
         if end < len(balances):
             return None
-        found = [
-            BalanceSum(self._currencies[number], sums[number], count) for number, count in sorted(self._counts.items())
-        ]
-        return SumsFound(tuple(found), self._index)
+        return SumsFound(tuple(map(self._sum_of, sorted(self._counts))), self._index, self._provisional)
+
+    def _sum_of(self, currency: int) -> BalanceSum:
+        return BalanceSum(
+            self._currencies[currency],
+            self._sums[currency],
+            self._counts[currency],
+            self._held_sums[currency],
+            self._incoming_sums[currency],
+            self._positive_sums[currency] if self._is_past else None,
+        )
 
     def _matching(self, begin: int, end: int) -> range | list[int]:
         numbers: range | list[int] = range(begin, end)
-        ids, labels, prefix, wanted = self._ids, self._labels, self.query.prefix, self.query.labels
-        if prefix:
-            numbers = [number for number in numbers if ids[number].startswith(prefix)]
+        ids, labels, prefixes, wanted = self._ids, self._labels, self._prefixes, self.query.labels
+        if prefixes != ("",):
+            numbers = [number for number in numbers if ids[number].startswith(prefixes)]
         if wanted:
             fitting = {own for own in set(labels[begin:end]) if has_labels(own, wanted)}
             numbers = [number for number in numbers if labels[number] in fitting]
@@ -66,20 +98,35 @@ class Sums:
     """Computes the sums that clients ask for, one after the other. A step for any of them helps the one in progress."""
 
     _accounts: Accounts
+    _past: PastBalances
     _running: Summation | None = attrs.field(init=False, default=None)
     _finished: dict[SumBalances, SumsFound] = attrs.field(init=False, factory=dict)
 
-    def prepare(self, query: SumBalances, index: LogIndex) -> bool:
-        """Do one step towards the answer to this query. Return whether it is there. `index` is the applied one."""
+    def step(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted | None:
+        """Do one step towards the answer, and return it if it is there. `index` and `time_ns` are the present ones."""
         if query not in self._finished:
-            running = self._running = self._running or Summation(self._accounts, query, index)
+            running = self._running or self._begin(query, index, time_ns)
+            if not isinstance(running, Summation):
+                return running
+            self._running = running
             if (found := running.step()) is not None:
                 if len(self._finished) >= FINISHED_MAX:
                     del self._finished[next(iter(self._finished))]
                 self._finished[running.query], self._running = found, None
-        return query in self._finished
+        return self._finished.get(query)
 
-    def take(self, query: SumBalances, index: LogIndex) -> SumsFound:
-        while not self.prepare(query, index):
+    def take(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted:
+        """Return the answer and forget it, or return what is needed from history files."""
+        while (found := self.step(query, index, time_ns)) is None:
             pass
-        return self._finished.pop(query)
+        return found if isinstance(found, BalancesWanted) else self._finished.pop(query)
+
+    def _begin(self, query: SumBalances, index: LogIndex, time_ns: int) -> Summation | BalancesWanted | None:
+        """The balances of a past moment are found first, so that other sums need not wait for that."""
+        if not (query.at_index or query.at_ns):
+            return Summation(self._accounts, query, index)
+        past = self._past.step(Moment(query.at_index, query.at_ns), index)
+        if not isinstance(past, Past):
+            return past
+        balances = self._past.all_balances(past)
+        return Summation(self._accounts, query, past.index, balances, provisional=query.at_ns > time_ns)

@@ -16,7 +16,7 @@ Limits: 8 MB for a million transfers, and 0.1 KB for each account that took part
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import Final
 
@@ -42,18 +42,8 @@ class AccountIndex:
 
     def catch_up(self, number: int) -> bool:
         """Do one step to bring the index up to date for this account. Return whether nothing is left to do."""
-        return self.catch_up_to(len(self._transfers), (number,))
-
-    def catch_up_to(self, row: int, numbers: Iterable[int]) -> bool:
-        """Do one step towards the balances of these accounts before this row. Return whether nothing is left to do."""
-        if not self._index_rows(row):
-            return False
-        stores_left = STEP_ROWS // BALANCE_EVERY
-        for number in numbers:
-            stores_left -= self._store_balances(number, stores_left)
-            if stores_left < 0:
-                return False
-        return True
+        stores_max = STEP_ROWS // BALANCE_EVERY
+        return self._index_rows(len(self._transfers)) and self._store_balances(number, stores_max) <= stores_max
 
     def _index_rows(self, goal: int) -> bool:
         """Index some of the rows before row `goal`. Return whether none is left."""

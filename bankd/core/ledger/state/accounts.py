@@ -8,50 +8,80 @@ Invariants
 - The balances of each currency add up to 0 (M1). Each fits into a signed 64-bit integer (K9).
 - `ids[number]` and `numbers[id]` are inverse to each other. No account is ever removed, except with the refused
   transaction that opened it, before anything else can see it.
-- Only balances and settings change. All other columns only grow, so a frozen state can share them (`frozen`).
+- `lowest` and `highest` are the balances that the fast path of `apply_transfers` may leave: the floor plus what is
+  held, and the ceiling less what is incoming. If a state or a velocity limit has a say, no transfer reaches them.
+- Only balances, holds and settings change. The other columns only grow, so a frozen state can share them (`frozen`).
 
-Columns that every transfer reads are lists, because an array creates a new int at each read. The others are arrays. An
-account takes about 230 bytes, its id included.
+Columns of numbers are arrays, so numpy can work on them in place. An account takes about 240 bytes, its id included.
 """
 
 from array import array
 from bisect import bisect_left
-from itertools import takewhile
-from typing import Final
+from collections.abc import Mapping
+from itertools import chain, takewhile
+from operator import methodcaller
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from bankd.core.labels import has_labels
 from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.queries import AccountsPage, BalanceFound, ListAccounts
+from bankd.core.ledger.queries import AccountsPage, BalanceFound, ListAccounts, selected_prefixes
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
-from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, Bounds, Settings
+from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, Settings
 from bankd.core.ledger.state.sorted_ids import SortedIds
+from bankd.core.ledger.state.usages import Usages, uses
 from bankd.core.ledger.validation import SYSTEM_PREFIX
-from bankd.types import BALANCE_MIN, OPENING_ACCOUNT, AccountId, Currency, LogIndex, TimeNs
+from bankd.types import BALANCE_MAX, BALANCE_MIN, OPENING_ACCOUNT, AccountId, Currency, LogIndex, TimeNs
+
+if TYPE_CHECKING:
+    from bankd.core.ledger.state.account_arrays import AccountArrays
 
 OPENING_NUMBER: Final = 0
+LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
 PAGE_RECORDS_MAX: Final = 1000
 IDS_READ_MAX: Final = 5_000  # for a page that skips accounts: those that lack a label, or were opened after its moment
+
+# An amount is at least 1. So no debit leaves the greatest balance, and no credit the least.
+_NO_DEBIT: Final = BALANCE_MAX
+_NO_CREDIT: Final = BALANCE_MIN
 
 
 @attrs.define(eq=False)
 class Accounts:
     """Owns the account columns.
 
-    `rules` and the fast path of `apply_transfers` change balances, settings and currencies directly.
+    The rules and the fast path change balances and currencies directly. The rules also replace the usages of an account
+    that has some.
     """
 
     numbers: dict[AccountId, int] = attrs.field(factory=lambda: {OPENING_ACCOUNT: OPENING_NUMBER})
     ids: list[AccountId] = attrs.field(factory=lambda: [OPENING_ACCOUNT])
-    balances: list[int] = attrs.field(factory=lambda: [0])
+    balances: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
+    held: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
+    incoming: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
+    # Account number 0 also stands for an account that does not exist, so the fast path must never accept it.
+    lowest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_DEBIT]))
+    highest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_CREDIT]))
+    usages: dict[int, Usages] = attrs.field(factory=dict)  # of the accounts that have velocity limits
     settings: Settings = attrs.field(factory=Settings)
     currencies: Currencies = attrs.field(factory=Currencies)
     _initial_balances: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
     _created_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _created_times: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _sorted_ids: SortedIds = attrs.field(default=attrs.Factory(lambda own: SortedIds(own.ids), takes_self=True))
+    large_batch_rows: int = LARGE_BATCH_ROWS  # at least 1; it changes how long a batch takes, and no result
+    _arrays: "AccountArrays | None" = attrs.field(init=False, default=None)
+
+    @property
+    def arrays(self) -> "AccountArrays":
+        """Works on many accounts at once. Only this loads numpy, which the ledger of a client's dry run may lack."""
+        if self._arrays is None:
+            from bankd.core.ledger.state.account_arrays import AccountArrays
+
+            self._arrays = AccountArrays(self.numbers, self.balances, self.lowest, self.highest)
+        return self._arrays
 
     def can_fund(self, initial_balance: int) -> bool:
         """Whether `@opening` can pay this opening balance without leaving the signed 64-bit range (K9)."""
@@ -78,27 +108,74 @@ class Accounts:
         self._created_indexes.append(index)
         self._created_times.append(time_ns)
         self.settings.append(currency, bounds, labels)
+        self.held.append(0)
+        self.incoming.append(0)
+        self.lowest.append(bounds.floor if bounds.state in ALLOW_DEBITS else _NO_DEBIT)
+        self.highest.append(bounds.ceiling if bounds.state in ALLOW_CREDITS else _NO_CREDIT)
 
     def undo_open(self) -> None:
         """Remove the account that was opened last, without an opening balance. Its transaction was refused."""
         assert self.balances[-1] == 0 == self._initial_balances[-1], f"{self.ids[-1]} has money"
         del self.numbers[self.ids.pop()]
         del self.balances[-1], self._initial_balances[-1], self._created_indexes[-1], self._created_times[-1]
+        del self.held[-1], self.incoming[-1], self.lowest[-1], self.highest[-1]
         self.settings.pop()
 
-    def rows(self, begin: int, end: int, balances: list[int], settings: Settings) -> AccountRows:
+    def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
+        self.settings.update(number, bounds, labels, index)
+        self._bound_fast_path(number)
+
+    def set_usages(self, number: int, usages: Usages) -> None:
+        """Give an account these velocity limits, or none."""
+        if usages:
+            self.usages[number] = usages
+        else:
+            self.usages.pop(number, None)
+        self._bound_fast_path(number)
+
+    def reserve(self, source: int, target: int, amount: int) -> None:
+        """Note that holds between two accounts have grown by this amount, which may be negative."""
+        self.held[source] += amount
+        self._bound_debits(source)
+        self.incoming[target] += amount
+        self._bound_credits(target)
+
+    def _bound_fast_path(self, number: int) -> None:
+        self._bound_debits(number)
+        self._bound_credits(number)
+
+    def _bound_debits(self, number: int) -> None:
+        bounds = self.settings.bounds[number]
+        lowest = bounds.floor + self.held[number]
+        is_free = bounds.state in ALLOW_DEBITS and not (number in self.usages and self._is_limited(number, "out"))
+        self.lowest[number] = lowest if is_free and lowest < _NO_DEBIT else _NO_DEBIT
+
+    def _bound_credits(self, number: int) -> None:
+        bounds = self.settings.bounds[number]
+        highest = bounds.ceiling - self.incoming[number]
+        is_free = bounds.state in ALLOW_CREDITS and not (number in self.usages and self._is_limited(number, "in"))
+        self.highest[number] = highest if is_free and highest > _NO_CREDIT else _NO_CREDIT
+
+    def _is_limited(self, number: int, direction: str) -> bool:
+        return direction in [usage.limit.direction for usage in self.usages[number]]
+
+    def rows(
+        self, begin: int, end: int, balances: "array[int]", settings: Settings, usages: Mapping[int, Usages]
+    ) -> AccountRows:
         """Return the rows `begin` to `end` of a frozen state: account `begin + 1` is the first.
 
-        `balances` and `settings` are copies.
+        `balances`, `settings` and `usages` are copies.
         """
         numbers = slice(begin + 1, end + 1)
+        limited = filter(usages.__contains__, range(begin + 1, end + 1)) if usages else ()
         return AccountRows(
             ids=self.ids[numbers],
-            balances=balances[numbers],
+            balances=balances[numbers].tolist(),
             initial_balances=self._initial_balances[numbers],
             created_indexes=self._created_indexes[numbers],
             created_times=self._created_times[numbers],
             settings=settings.rows(numbers),
+            velocity={number - begin - 1: usages[number] for number in limited},
         )
 
     def extend(self, rows: AccountRows) -> bool:
@@ -106,13 +183,21 @@ class Accounts:
 
         `@opening` is not charged: its balance comes with the head.
         """
-        self.numbers.update(zip(rows.ids, range(len(self.ids), len(self.ids) + len(rows.ids)), strict=True))
+        numbers = range(len(self.ids), len(self.ids) + len(rows.ids))
+        self.numbers.update(zip(rows.ids, numbers, strict=True))
         self.ids += rows.ids
-        self.balances += rows.balances
+        self.balances.fromlist(rows.balances)
         self._initial_balances += rows.initial_balances
         self._created_indexes += rows.created_indexes
         self._created_times += rows.created_times
         self.settings.extend(rows.settings or SettingsRows.defaults(len(rows.ids)))
+        self.held += array("q", [0]) * len(numbers)
+        self.incoming += array("q", [0]) * len(numbers)
+        self.lowest += array("q", [DEFAULT_BOUNDS.floor]) * len(numbers)
+        self.highest += array("q", [DEFAULT_BOUNDS.ceiling]) * len(numbers)
+        self.usages.update({numbers[row]: usages for row, usages in rows.velocity.items()})
+        for number in numbers if rows.settings or rows.velocity else ():
+            self._bound_fast_path(number)
         return len(self.numbers) == len(self.ids)
 
     def interned(self, account: AccountId) -> AccountId:
@@ -134,11 +219,20 @@ class Accounts:
         """
         return bisect_left(self._created_indexes, index)
 
+    def index_of_opening_since(self, time_ns: int) -> int | None:
+        """Return the log index of the first account that was opened at this time or later, if there is one."""
+        number = bisect_left(self._created_times, time_ns)
+        return self._created_indexes[number] if number < len(self.ids) else None
+
     def as_opened(self, number: int) -> AccountRecord:
         """Return an account with its opening balance. It has no settings, because those of then are not kept."""
-        balance, (index, time_ns) = self._initial_balances[number], self.created(number)
+        return self.without_settings(number, self._initial_balances[number])
+
+    def without_settings(self, number: int, balance: int) -> AccountRecord:
+        """Return an account with a balance that it had, and with only those fields that never change."""
+        initial, (index, time_ns) = self._initial_balances[number], self.created(number)
         return AccountRecord(
-            self.ids[number], balance, balance, LogIndex(index), TimeNs(time_ns), self.currency(number)
+            self.ids[number], balance, initial, LogIndex(index), TimeNs(time_ns), self.currency(number)
         )
 
     def currency(self, number: int) -> Currency:
@@ -156,20 +250,24 @@ class Accounts:
 
     def find_balance(self, account: AccountId) -> BalanceFound | None:
         number = self.numbers.get(account)
-        return None if number is None else BalanceFound(self.balances[number], self.currency(number))
+        if number is None:
+            return None
+        settings = self.settings
+        currency, floor = self.currencies.by_number[settings.currencies[number]], settings.bounds[number].floor
+        return BalanceFound(self.balances[number], currency, self.held[number], self.incoming[number], floor)
 
-    def find(self, account: AccountId) -> AccountRecord | None:
+    def find(self, account: AccountId, time_ns: TimeNs) -> AccountRecord | None:
         number = self.numbers.get(account)
-        return None if number is None else self.record(number, self.balances[number])
+        return None if number is None else self.record(number, self.balances[number], time_ns)
 
     def prepare_page(self) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
         return self._sorted_ids.catch_up()
 
-    def page(self, query: ListAccounts) -> AccountsPage:
+    def page(self, query: ListAccounts, time_ns: TimeNs) -> AccountsPage:
         """Return a page of the accounts as they are. The limit of the query is cut to 1 to 1,000."""
         numbers, next_after = self.find_page(query, count=len(self.ids))
-        records = tuple([self.record(number, self.balances[number]) for number in numbers])
+        records = tuple([self.record(number, self.balances[number], time_ns) for number in numbers])
         return AccountsPage(records, bool(next_after), next_after if query.labels else "")
 
     def find_page(self, query: ListAccounts, *, count: int) -> tuple[list[int], str]:
@@ -177,10 +275,16 @@ class Accounts:
 
         The page ends early, and may even be empty, if many other accounts were skipped.
         """
+        if count == OPENING_NUMBER + 1:  # a moment before the first account, whose list shall have one page
+            is_selected = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within)) and not query.labels
+            return [OPENING_NUMBER] if is_selected and query.system and query.after < OPENING_ACCOUNT else [], ""
         while not self.prepare_page():
             pass
         limit, found = min(max(query.limit, 1), PAGE_RECORDS_MAX), list[int]()
-        ids = takewhile(lambda id_: id_.startswith(query.prefix), self._sorted_ids.after(query.after, query.prefix))
+        ids = chain.from_iterable(
+            takewhile(methodcaller("startswith", prefix), self._sorted_ids.after(query.after, prefix))
+            for prefix in selected_prefixes(query.prefix, query.within)
+        )
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]
             if number >= count or not has_labels(self.settings.labels[number], query.labels):
@@ -192,8 +296,8 @@ class Accounts:
                 found.append(number)
         return found, ""
 
-    def record(self, number: int, balance: int) -> AccountRecord:
-        """Return an account with a balance that it has, or had."""
+    def record(self, number: int, balance: int, time_ns: TimeNs) -> AccountRecord:
+        """Return an account with a balance that it has, or had. `time_ns` is that of the last entry."""
         settings = self.settings
         bounds = settings.bounds[number]
         return AccountRecord(
@@ -208,4 +312,7 @@ class Accounts:
             state=bounds.state,
             labels=settings.labels[number],
             updated_index=LogIndex(settings.updated_indexes[number]),
+            held=self.held[number],
+            incoming=self.incoming[number],
+            velocity=uses(self.usages[number], time_ns) if number in self.usages else (),
         )

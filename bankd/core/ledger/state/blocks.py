@@ -1,16 +1,16 @@
 """The blocks of a frozen state, which a snapshot stores: columns of limited length.
 
-    StateHead · AccountRows ... · RequestRows ... · EntryRows ... · TransferRows ...
+    StateHead · AccountRows ... · RequestRows ... · EntryRows ... · TransferRows ... · HoldRows ...
 
-Rows are in the order in which the ledger decided them. Each block has ROWS_MAX rows, except the last one of its kind. A
-kind without rows has no block. So equal states have equal blocks on every node.
+Rows are in the order in which the ledger decided them, and holds in that of their ids. Each block has ROWS_MAX rows,
+except the last one of its kind. A kind without rows has no block. So equal states have equal blocks on every node.
 
 The first account row is account 1, the next one account 2, and so on. `@opening`, account 0, has no row: its balance is
 in the head. Transfers name accounts by these numbers. Entries name their first transfer by its row.
 
 If there are history files, they have the requests and the transfers before the first ones here.
 
-A bank that uses nothing of cluster version 7 has the defaults in all fields that came with it, and so the same blocks
+A bank that uses nothing of a cluster version has the defaults in all fields that came with it, and so the same blocks
 as before.
 
 Invariant: the columns of a block have equal lengths, except `available` and `unknown_pairs`, which have one value for
@@ -20,11 +20,13 @@ each row that needs it, and the optional columns.
 from array import array
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, unique
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from bankd.core.columns import NO_VALUES
+from bankd.core.ledger.commands import Closing
+from bankd.core.velocity import Limit
 from bankd.types import DEFAULT_CURRENCY, NO_CEILING, AccountId, AccountState, Currency, LogIndex, TimeNs, TxId
 
 # A block of so many rows has less than 1 MiB even with the longest ids and texts, and usually 25 KB. Making and
@@ -57,11 +59,14 @@ class StateHead:
     entries: int  # rows of EntryRows
     transfers: int  # likewise
     currencies: tuple[Currency, ...] = (DEFAULT_CURRENCY,)  # by number; the default one first
-    other_rows: int = 0  # how many of `transfers` are rows of another kind
+    other_rows: int = 0  # how many of `transfers` are rows of no kind in PAYMENT_KINDS
+    holds: int = 0  # that are open
+    holds_placed: int = 0  # since the bank began
+    closings: tuple[Closing, ...] = ()  # of periods, the oldest first
 
     @property
     def rows(self) -> int:
-        return self.accounts + self.requests + self.entries + self.transfers
+        return self.accounts + self.requests + self.entries + self.transfers + self.holds
 
 
 @attrs.frozen
@@ -82,6 +87,16 @@ class SettingsRows:
         return cls(array("H", zeros), zeros, [NO_CEILING] * rows, states, [""] * rows, array("Q", zeros))
 
 
+class Usage(NamedTuple):
+    """A velocity limit of an account, and what it has counted in the period that ends at `resets_ns`."""
+
+    limit: Limit
+    amount: int
+    payments: int
+    resets_ns: int
+    first_hold: int  # the number of the first hold that it may have counted: it gets nothing back from earlier ones
+
+
 @attrs.frozen
 class AccountRows:
     ids: list[AccountId]
@@ -90,6 +105,8 @@ class AccountRows:
     created_indexes: "array[int]"
     created_times: "array[int]"
     settings: SettingsRows | None = None  # None: all have the defaults
+    # Of the accounts that have velocity limits, by row of this block, in order. Limits are in their packed order.
+    velocity: Mapping[int, tuple[Usage, ...]] = attrs.field(factory=dict)
 
 
 @unique
@@ -129,7 +146,7 @@ class EntryRows:
 class TransferRows:
     """Rows of the history: those that one log entry adds, or a block of a frozen state."""
 
-    ids: Sequence[TxId]
+    ids: Sequence[TxId]  # empty in a row of the kind `expire`
     sources: "array[int]"  # account numbers; 0: no account had this id, or the row names none
     targets: "array[int]"
     amounts: "array[int]"
@@ -145,4 +162,27 @@ class TransferRows:
         return self.optional.get("reverses", {})
 
 
-Block = StateHead | AccountRows | RequestRows | EntryRows | TransferRows
+class OpenHold(NamedTuple):
+    """A hold that has not ended. What it has neither captured nor still holds, it has released."""
+
+    hold_id: TxId
+    caller: str
+    expires_ns: int  # 0: never
+    number: int  # holds are numbered from 0 as they are placed
+    source: int  # account numbers
+    target: int
+    amount: int
+    held: int  # 1 or more
+    captured: int
+    created_ns: int
+    parts: int  # captures and releases so far
+    counts_out: bool  # the velocity limits of the source have counted it: it was not forced there
+    counts_in: bool  # the same for the target
+
+
+@attrs.frozen
+class HoldRows:
+    holds: Sequence[OpenHold]
+
+
+Block = StateHead | AccountRows | RequestRows | EntryRows | TransferRows | HoldRows

@@ -19,34 +19,22 @@ from bankd.types import NO_CEILING, AccountState
 ALLOW_DEBITS: Final = frozenset({AccountState.OPEN, AccountState.NO_CREDITS})
 ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
 
-_UNREACHABLE: Final = 2**65  # no balance comes near it, with or without an amount
-
 
 @attrs.frozen
 class Bounds:
-    """Between which balances an account may move.
-
-    `lowest` and `highest` are for the fast path (`apply_transfers.move`), which knows no states. They are the floor and
-    the ceiling, or a balance that no transfer reaches if the state allows no debits or no credits.
-    """
+    """Between which balances an account may move, and whether it may at all."""
 
     floor: int
     ceiling: int
     state: AccountState
-    lowest: int = attrs.field(eq=False)
-    highest: int = attrs.field(eq=False)
 
 
 @lru_cache(maxsize=SHARED_MAX)
 def make_bounds(floor: int, ceiling: int, state: str) -> Bounds:
-    lowest = floor if state in ALLOW_DEBITS else _UNREACHABLE
-    highest = ceiling if state in ALLOW_CREDITS else -_UNREACHABLE
-    return Bounds(floor, ceiling, AccountState(state), lowest, highest)
+    return Bounds(floor, ceiling, AccountState(state))
 
 
 DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN)
-# Account number 0 also stands for an account that does not exist, so the fast path must never accept it.
-_BOUNDS_OF_OPENING: Final = attrs.evolve(DEFAULT_BOUNDS, lowest=_UNREACHABLE, highest=-_UNREACHABLE)
 
 
 @attrs.define(eq=False)
@@ -54,7 +42,7 @@ class Settings:
     """Owns the columns. They begin with the values of `@opening`."""
 
     currencies: "array[int]" = attrs.field(factory=lambda: array("H", [DEFAULT_NUMBER]))
-    bounds: list[Bounds] = attrs.field(factory=lambda: [_BOUNDS_OF_OPENING])
+    bounds: list[Bounds] = attrs.field(factory=lambda: [DEFAULT_BOUNDS])
     labels: list[str] = attrs.field(factory=lambda: [""])  # packed (`core.labels`)
     updated_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))  # 0: it had no update
     _is_shared: bool = attrs.field(init=False, default=False)  # a copy has the same columns

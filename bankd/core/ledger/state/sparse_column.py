@@ -2,11 +2,11 @@
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, MutableSequence
 from functools import lru_cache
 from typing import Any, Final
 
-import attrs
+from bankd.core.columns import Column, Kind
 
 SHARED_MAX: Final = 4096  # so many recent values are found again; a rarer one takes memory for each row or account
 
@@ -17,32 +17,51 @@ def shared(value: Any) -> Any:
     return value
 
 
-@attrs.define(eq=False)
 class SparseColumn:
     """The values of one column, in the order of their rows.
 
-    Invariant: `rows` and `values` have equal lengths, and only a forgotten value is None.
+    Invariant: `rows` and `values` have equal lengths. The first `_forgotten` values are never read.
     """
 
-    _repeats: bool = False  # many rows have equal values, such as a currency
-    rows: "array[int]" = attrs.field(factory=lambda: array("Q"))
-    values: list[Any] = attrs.field(factory=list)
-    _forgotten: int = attrs.field(init=False, default=0)  # the number of forgotten places at the front
+    def __init__(self, column: Column) -> None:
+        self.rows = array("Q")
+        # In an array a number takes 8 bytes, and in a list 40.
+        self.values: MutableSequence[Any] = array("q") if column.kind in (Kind.NUMBER, Kind.SIGNED) else []
+        self._repeats = column.repeats
+        self._forgotten = 0
 
     def extend(self, first: int, values: Mapping[int, Any]) -> None:
         """Append the values of a block. Row 0 of the block is row `first` here."""
         self.rows.extend([first + row for row in values])
-        self.values += map(shared, values.values()) if self._repeats else values.values()
+        self.values.extend(map(shared, values.values()) if self._repeats else values.values())
 
     def block(self, begin: int, end: int) -> dict[int, Any]:
         """Return the values of these rows as those of a block that starts at row `begin`."""
         found = range(bisect_left(self.rows, begin), bisect_left(self.rows, end))
         return {self.rows[place] - begin: self.values[place] for place in found}
 
+    def rows_with(self, value: Any, rows: range) -> Iterator[int]:
+        """Yield those of these rows that have this value. They may ascend or descend, and none may be forgotten.
+
+        `list.index` compares the values, which takes a fiftieth of the time of asking for each row.
+        """
+        ascending = rows[:: rows.step]
+        begin, end = bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop)
+        places, values, found = range(begin, end)[:: rows.step], self.values[begin:end], -1
+        if rows.step < 0:
+            values.reverse()
+        while True:
+            try:
+                found = values.index(value, found + 1)
+            except ValueError:  # no other row has it
+                return
+            yield self.rows[places[found]]
+
     def forget(self, end: int) -> None:
         """Forget the values before row `end`."""
         stop = bisect_left(self.rows, end, self._forgotten)
-        self.values[self._forgotten : stop] = [None] * (stop - self._forgotten)
+        if isinstance(self.values, list):
+            self.values[self._forgotten : stop] = [None] * (stop - self._forgotten)
         self._forgotten = stop
         if 2 * stop >= len(self.rows):  # This is done seldom, because all values that follow must move.
             del self.rows[:stop], self.values[:stop]

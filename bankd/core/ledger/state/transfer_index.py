@@ -5,24 +5,29 @@ that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: long
 every node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on the process
 (PYTHONHASHSEED), but no answer depends on the choice.
 
+The ids of a large batch are in no dict if they ascend: `sorted_runs` finds them.
+
 The ids by row are a list, so that a snapshot can copy a range of them.
 
 Invariant: the first id since the bank began has row 0, the next new one row 1, and so on. `ids[row - base]` is the id
-of a row. The ids before `first` are forgotten: history files have them.
+of a row. The ids before `first` are forgotten: history files have them. A row of the kind `expire` has the empty id,
+which is in no dict.
 """
 
-from collections.abc import Iterable, Sequence
-from itertools import compress
+from bisect import bisect_left
+from collections.abc import Callable, Collection, Sequence
+from itertools import compress, groupby
 from operator import eq
 from typing import Final
 
 import attrs
 
+from bankd.core.ledger.state.sorted_runs import SortedRuns
 from bankd.types import TxId
 
 _SHARDS: Final = 64  # a power of two
 _SHARD_MASK: Final = _SHARDS - 1
-_FORGOTTEN: Final = TxId("")
+_NO_ID: Final = TxId("")
 SPARSE_IDS_MIN: Final = 1_000_000  # fewer forgotten ids waste little, until their dict grows the next time
 
 
@@ -34,6 +39,8 @@ class TransferIndex:
     sparse: list[int]  # the dicts from which many ids were deleted, which gives no memory back
     _deleted: int  # ids since then
     _shards: list[dict[TxId, int]]
+    _greatest: TxId  # of the ids that were ever in a dict
+    _runs: SortedRuns
 
     def __init__(self, first: int = 0) -> None:
         self.first = self.base = first
@@ -41,14 +48,32 @@ class TransferIndex:
         self.sparse = []
         self._deleted = 0
         self._shards = [{} for _ in range(_SHARDS)]
+        self._greatest = _NO_ID
+        self._runs = SortedRuns()
 
     def __len__(self) -> int:
         return self.base + len(self.ids)
 
     def find(self, tx_id: TxId) -> int | None:
-        return self._shards[hash(tx_id) & _SHARD_MASK].get(tx_id)
+        row = self._shards[hash(tx_id) & _SHARD_MASK].get(tx_id)
+        return self._find_in_run(tx_id) if row is None else row
 
-    def has_any(self, tx_ids: Iterable[TxId]) -> bool:
+    def _find_in_run(self, tx_id: TxId) -> int | None:
+        if (rows := self._runs.around(tx_id)) is None:
+            return None
+        place = bisect_left(self.ids, tx_id, max(rows.start, self.first) - self.base, rows.stop - self.base)
+        return self.base + place if self.ids[place] == tx_id else None
+
+    def has_any(self, tx_ids: Collection[TxId]) -> bool:
+        return self._any_in_dicts(tx_ids) or self._any_in_runs(tx_ids)
+
+    def _any_in_runs(self, tx_ids: Collection[TxId]) -> bool:
+        if not (runs := self._runs.by_id):
+            return False
+        least, greatest = runs[0].least, runs[-1].greatest
+        return True in [self._find_in_run(id_) is not None for id_ in tx_ids if least <= id_ <= greatest]
+
+    def _any_in_dicts(self, tx_ids: Collection[TxId]) -> bool:
         shards = self._shards
         return True in [id_ in shards[hash(id_) & _SHARD_MASK] for id_ in tx_ids]
 
@@ -57,10 +82,15 @@ class TransferIndex:
 
         If an id occurs several times in `tx_ids`, only the first one counts as new.
         """
+        runs = self._runs.by_id
+        if runs and tx_ids and min(tx_ids) <= runs[-1].greatest and self._any_in_runs(tx_ids):
+            return add_some(self.add, tx_ids, [self._find_in_run(id_) is None for id_ in tx_ids])
+        if tx_ids and (greatest := max(tx_ids)) > self._greatest:
+            self._greatest = greatest
         first = self.base + len(self.ids)
         shards = self._shards
         rows = range(first, first + len(tx_ids))
-        found = [shards[hash(id_) & _SHARD_MASK].setdefault(id_, row) for id_, row in zip(tx_ids, rows, strict=True)]
+        found = [shards[hash(id_) & _SHARD_MASK].setdefault(id_, row) for row, id_ in enumerate(tx_ids, first)]
         if found == list(rows):
             self.ids += tx_ids
             return None
@@ -68,6 +98,32 @@ class TransferIndex:
         self.ids += compress(tx_ids, is_new)
         self._renumber(first)
         return is_new
+
+    def add_as_run(self, tx_ids: Sequence[TxId]) -> bool:
+        """Add all these ids, if they are new and can be a run. Otherwise return False, and add none."""
+        if not self._runs.can_add(tx_ids) or (tx_ids[0] <= self._greatest and self._any_in_dicts(tx_ids)):
+            return False
+        self._runs.add(tx_ids, len(self))
+        self.ids += tx_ids
+        return True
+
+    def add_without_ids(self, rows: int) -> list[TxId]:
+        """Add so many rows that have no id. Return their column of ids."""
+        ids = [_NO_ID] * rows
+        self.ids += ids
+        return ids
+
+    def extend(self, tx_ids: Sequence[TxId]) -> bool:
+        """Add the ids of a frozen state, of which some may be empty. Return whether all others are new."""
+        if all(tx_ids):
+            return self.add(tx_ids) is None
+        for has_id, group in groupby(tx_ids, bool):
+            ids = list(group)
+            if not has_id:
+                self.add_without_ids(len(ids))
+            elif self.add(ids) is not None:
+                return False
+        return True
 
     def _renumber(self, first: int) -> None:
         """Give the ids from row `first` on consecutive rows. Ids that were recorded before left gaps between them."""
@@ -81,12 +137,12 @@ class TransferIndex:
 
         Otherwise each step would move all that follow.
         """
-        places = slice(self.first - self.base, end - self.base)
-        shards = self._shards
-        for tx_id in self.ids[places]:
-            del shards[hash(tx_id) & _SHARD_MASK][tx_id]
-        self.ids[places] = [_FORGOTTEN] * (end - self.first)
-        self._deleted += end - self.first
+        shards, base = self._shards, self.base
+        for rows in self._runs.forget(self.first, end):
+            for tx_id in filter(None, self.ids[rows.start - base : rows.stop - base]):
+                del shards[hash(tx_id) & _SHARD_MASK][tx_id]
+            self._deleted += len(rows)
+        self.ids[self.first - base : end - base] = [_NO_ID] * (end - self.first)
         self.first = end
         if self._deleted >= SPARSE_IDS_MIN:
             self.sparse, self._deleted = list(range(_SHARDS)), 0
@@ -101,3 +157,14 @@ class TransferIndex:
         """Give back the memory of forgotten ids in one dict."""
         shard = self.sparse.pop()
         self._shards[shard] = dict(self._shards[shard])
+
+
+def add_some(
+    add: Callable[[Sequence[TxId]], list[bool] | None], tx_ids: Sequence[TxId], may_be_new: list[bool]
+) -> list[bool]:
+    """Pass the ids that may be new to `add`. Return for each of `tx_ids` whether it was new."""
+    added = add(list(compress(tx_ids, may_be_new)))
+    if added is None:
+        return may_be_new
+    following = iter(added)
+    return [was_passed and next(following) for was_passed in may_be_new]

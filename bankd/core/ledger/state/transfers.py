@@ -2,8 +2,8 @@
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
-the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. An entry takes 24
-more.
+the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. In a sorted run
+(`sorted_runs`) it needs neither row number nor dict. An entry takes 24 more.
 
 Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
@@ -11,7 +11,7 @@ Invariants
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
 - Account number `NO_ACCOUNT` means that no account had this id when the row was recorded, or that the row names no
   such account. `_unknown_pairs` has both ids if it was refused. If the account is opened later, the row stays as it is.
-- A row of another kind than `transfer` has the amount 0, so every sum over the rows that took effect is right.
+- Only transfers and captures have an amount other than 0, so every sum over the rows that took effect is right.
 - `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An
   original has at most REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the
   original's.
@@ -24,7 +24,8 @@ Limits: a column can name 2**32 accounts.
 from array import array
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import chain, compress
+from itertools import chain
+from operator import countOf
 from typing import Any, Final
 
 import attrs
@@ -37,8 +38,9 @@ from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import currency_of_leg
 from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
+from bankd.core.ledger.state.rows_by_hold import RowsByHold
 from bankd.core.ledger.state.sparse_column import SparseColumn
-from bankd.core.ledger.state.transfer_index import TransferIndex
+from bankd.core.ledger.state.transfer_index import TransferIndex, add_some
 from bankd.types import (
     DEFAULT_CURRENCY,
     REVERSALS_MAX,
@@ -57,10 +59,11 @@ NO_ACCOUNT: Final = OPENING_NUMBER
 
 # The reasons of rows for which `available` is recorded, and what it is then.
 WITH_AVAILABLE: Final = (
-    int(Reason.INSUFFICIENT_FUNDS),  # the source's balance above its floor, at least 0
+    int(Reason.INSUFFICIENT_FUNDS),  # what the source had available
     int(Reason.INVALID_REVERSAL),  # what was left to reverse
     int(Reason.CEILING_EXCEEDED),  # the target's room below its ceiling, at least 0
     int(Reason.CHECK_FAILED),  # the value that was found, which may be negative
+    int(Reason.HOLD_EXCEEDED),  # what the hold still had
 )
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
@@ -100,7 +103,7 @@ class Transfers:
 
     _accounts: Accounts
     filed: Filed | None = None
-    other_rows: int = attrs.field(init=False, default=0)  # how many rows are not transfers, in history files too
+    other_rows: int = attrs.field(init=False, default=0)  # how many are no transfers or captures, in files too
     runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
     index: TransferIndex = attrs.field(init=False)
     _sources: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
@@ -113,6 +116,7 @@ class Transfers:
         init=False, factory=dict
     )  # by name; only those that were ever used
     _reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
+    _by_hold: RowsByHold = attrs.field(init=False, factory=RowsByHold)
     first_balances: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
     read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
 
@@ -147,20 +151,17 @@ class Transfers:
         statuses = self._statuses[rows]
         balances = self.first_balances
         balances += self._accounts.initial_balances(len(balances))
-        moved = zip(self._sources[rows], self._targets[rows], self._amounts[rows], statuses, strict=True)
-        for source, target, amount, status in moved:
-            if status == _OK:
-                balances[source] -= amount
-                balances[target] += amount
+        self.replay(balances, begin, end)
         for row in places(statuses, *WITH_AVAILABLE):
             del self._available[begin + row]
         for row in named_rows(statuses, self._sources[rows], self._targets[rows]):
             del self._unknown_pairs[begin + row]
-        for row, original in self._optional.get("reverses", SparseColumn()).block(begin, end).items():
+        for row, original in self.block("reverses", begin, end).items():
             if statuses[row] == _OK:
                 self._reversals[original].remove(begin + row)
                 if not self._reversals[original]:
                     del self._reversals[original]
+        self._by_hold.forget([id_ for row, id_ in self.block("hold", begin, end).items() if statuses[row] == _OK])
         for optional in self._optional.values():
             optional.forget(end)
         self.runs.forget(end)
@@ -173,6 +174,16 @@ class Transfers:
         if number < len(self.first_balances):
             return self.first_balances[number]
         return self._accounts.initial_balances(number, number + 1)[0]
+
+    def first_balances_of(self, accounts: int) -> "array[int]":
+        """Return `first_balance` of each of the first so many accounts."""
+        return self.first_balances[:accounts] + self._accounts.initial_balances(len(self.first_balances), accounts)
+
+    def replay(self, balances: "array[int]", begin: int, end: int) -> None:
+        """Add to the balances, which are by account number, what these rows in memory have moved."""
+        rows = slice(begin - self.index.base, end - self.index.base)
+        moved = (self._sources[rows], self._targets[rows], self._amounts[rows], self._statuses[rows])
+        self._accounts.arrays.replay(balances, *moved)
 
     def undo(self, gains: list[int] | defaultdict[int, int], begin: int = 0) -> None:
         """Subtract from `gains` what the rows in memory, from row `begin` on, have added to each account."""
@@ -191,14 +202,18 @@ class Transfers:
         Return for each id whether it is new, or None if all are.
         """
         filed = self.read_back.by_id
-        if not filed or filed.keys().isdisjoint(tx_ids):
-            return self.index.add(tx_ids)
-        is_new = [tx_id not in filed for tx_id in tx_ids]
-        added = self.index.add(list(compress(tx_ids, is_new)))
-        if added is not None:
-            following = iter(added)
-            is_new = [not_filed and next(following) for not_filed in is_new]
-        return is_new
+        if filed and not filed.keys().isdisjoint(tx_ids):
+            return add_some(self.index.add, tx_ids, [tx_id not in filed for tx_id in tx_ids])
+        if len(tx_ids) >= self._accounts.large_batch_rows and self.index.add_as_run(tx_ids):
+            return None
+        return self.index.add(tx_ids)
+
+    def add_each(self, batches: Sequence[Sequence[TxId]]) -> list[bool] | None:
+        """Like `add` with the ids of all batches. Those of one batch may ascend, though those of all do not."""
+        added = list(map(self.add, batches))
+        if not any(added):
+            return None
+        return list(chain.from_iterable([new or [True] * len(ids) for new, ids in zip(added, batches, strict=True)]))
 
     def add_whole(self, groups: Sequence[Sequence[TxId]]) -> list[bool]:
         """Add, in order, each group of ids of which none is recorded yet. Return which groups these are."""
@@ -220,7 +235,8 @@ class Transfers:
         self.runs.append(len(self), index, time_ns)
         self._append(rows)
         if rows.optional:
-            self.other_rows += len(rows.optional.get("kind", ()))
+            kinds = rows.optional.get("kind", NO_VALUES)
+            self.other_rows += len(kinds) - countOf(kinds.values(), LegKind.CAPTURE)
             possible = self._add_reversals(rows)
             assert possible, "a reversal returned more than was left"
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"
@@ -228,7 +244,7 @@ class Transfers:
     def extend(self, rows: TransferRows) -> bool:
         """Append transfers of a frozen state. Return whether all their ids are new, and their reversals valid."""
         self._append(rows)
-        return self.index.add(rows.ids) is None and self._add_reversals(rows)
+        return self.index.extend(rows.ids) and self._add_reversals(rows)
 
     def _append(self, rows: TransferRows) -> None:
         """Append all columns except the ids, which are in the index."""
@@ -245,8 +261,10 @@ class Transfers:
             self._unknown_pairs.update(zip([first + row for row in refused], rows.unknown_pairs, strict=True))
         for name, values in rows.optional.items():
             if name not in self._optional:
-                self._optional[name] = SparseColumn(STORED[name].repeats)
+                self._optional[name] = SparseColumn(STORED[name])
             self._optional[name].extend(first, values)
+            if name == "hold":
+                self._by_hold.add([(first + row, id_) for row, id_ in values.items() if rows.statuses[row] == _OK])
 
     def _add_reversals(self, rows: TransferRows) -> bool:
         """Count the reversals among the rows that were appended last.
@@ -327,6 +345,10 @@ class Transfers:
             found[self.index.ids[place]] = self._amounts[place]
         return found
 
+    def rows_of_hold(self, hold_id: TxId) -> list[int]:
+        """Return the rows that captured, released or expired a hold, as far as they are in memory or were read back."""
+        return sorted({*self.read_back.of_hold.get(hold_id, ()), *self._by_hold.find(hold_id)})
+
     def value(self, row: int, name: str) -> Any:
         """Return the value of a row in memory in an optional column, or None if it has none."""
         return self._optional[name].at(row) if name in self._optional else None
@@ -401,6 +423,10 @@ class Transfers:
             optional={name: values for name, one in self._optional.items() if (values := one.block(begin, end))},
         )
 
+    def block(self, name: str, begin: int, end: int) -> dict[int, Any]:
+        """Return the values of these rows in an optional column, by row counted from `begin`."""
+        return self._optional[name].block(begin, end) if name in self._optional else {}
+
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the number of rows if there is none.
 
@@ -431,6 +457,10 @@ class Transfers:
             -amounts[place] if sources[place] == number else amounts[place] for place in found if statuses[place] == _OK
         ]
         return sum(changes)
+
+    def rows_with(self, name: str, value: Any, rows: range) -> Iterator[int]:
+        """Yield those of these rows that have this value in an optional column. They may ascend or descend."""
+        return self._optional[name].rows_with(value, rows) if name in self._optional else iter(())
 
     def with_status(self, rows: Iterable[int], wanted: Collection[int]) -> Iterator[int]:
         """Yield the rows that have one of these status bytes."""

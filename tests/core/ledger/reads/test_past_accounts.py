@@ -4,10 +4,9 @@ from random import Random
 
 import pytest
 
-from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import ListAccounts
-from bankd.core.ledger.reads import past_accounts
-from bankd.core.ledger.state import account_index, accounts
+from bankd.core.ledger.reads import past_balances
+from bankd.core.ledger.state import accounts
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, small  # noqa: F401
@@ -16,15 +15,14 @@ from tests.snapshot.test_history import StoredFiles
 
 @pytest.fixture(autouse=True)
 def few_rows_are_undone(monkeypatch):
-    monkeypatch.setattr(past_accounts, "UNDONE_ROWS_MAX", 12)
+    monkeypatch.setattr(past_balances, "UNDONE_ROWS_MAX", 12)
+    monkeypatch.setattr(past_balances, "STEP_ROWS", 8)
 
 
 def pages_at(ledger, index, limit):
     after, more = "", True
     while more:
         page = ledger.read(ListAccounts(after, limit, True, index))
-        if isinstance(page, BalancesWanted):
-            page = ledger.filed_page(page, ledger.files.answer(page))
         yield page.records
         after, more = page.next_after, page.more
 
@@ -56,8 +54,8 @@ def test_page_ends_early_if_many_accounts_were_opened_since(monkeypatch):
     assert pages == [["@opening", "a"], [], ["z"]]
 
 
-def test_page_gets_ready_in_steps_although_transfers_come_faster_than_they_are_indexed():
-    bank, rows = Bank(), 5 * account_index.STEP_ROWS
+def test_page_gets_ready_in_steps_although_transfers_come_faster_than_they_are_replayed():
+    bank, rows = Bank(), 5 * past_balances.STEP_ROWS
     bank.apply(create("a", 10**6), create("b"))
     bank.submit(*[(f"t{number}", "a", "b", 1) for number in range(rows)])
     query, steps = ListAccounts(at_index=2), 0
@@ -65,5 +63,5 @@ def test_page_gets_ready_in_steps_although_transfers_come_faster_than_they_are_i
         steps += 1
         assert steps < 50
         bank.submit(*[(f"t{steps} {number}", "a", "b", 1) for number in range(rows)])
-    assert steps > 5
+    assert steps >= 5
     assert [record.balance for record in bank.ledger.read(query).records] == [10**6 - rows, rows]

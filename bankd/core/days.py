@@ -1,0 +1,39 @@
+"""Days of the Gregorian calendar, as texts such as 2026-11-30, which sort as the days do.
+
+The ledger may not use `datetime`, which has a clock.
+"""
+
+import re
+from typing import Final
+
+FIRST_DAY: Final = "1970-01-01"  # of the log's time
+
+_DAY: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
+_MONTH_DAYS: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
+_HOUR_NS: Final = 3600 * 10**9
+_LAST_ZONE_HOURS: Final = 12  # a day ends last at UTC-12
+
+
+def is_day(text: str) -> bool:
+    if (found := _DAY.fullmatch(text)) is None:
+        return False
+    year, month, day = map(int, found.groups())
+    return year >= 1 and month in range(1, 13) and 1 <= day <= month_days(year, month)
+
+
+def month_days(year: int, month: int) -> int:
+    """Return the length of a month, which is 1 to 12."""
+    is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
+    return _MONTH_DAYS[month - 1] + (is_leap and month == 2)
+
+
+def ended_everywhere_ns(day: str) -> int:
+    """Return the time from which this day is over in every time zone: noon of the next day in UTC."""
+    year, month, day_of_month = map(int, day.split("-"))
+    days = 365 * (year - 1970) + _leap_days_before(year) - _leap_days_before(1970)
+    days += sum([month_days(year, earlier) for earlier in range(1, month)]) + day_of_month
+    return (24 * days + _LAST_ZONE_HOURS) * _HOUR_NS
+
+
+def _leap_days_before(year: int) -> int:
+    return (year - 1) // 4 - (year - 1) // 100 + (year - 1) // 400

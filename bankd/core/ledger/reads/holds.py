@@ -1,0 +1,119 @@
+"""Say how a hold stands, and list the open ones (K41).
+
+One hold is read from its rows, so that an open one and an ended one are read in the same way. A list is read from the
+open holds alone, and needs no history file.
+
+Limits: there is no index of open holds by account. A page for one account reads up to HOLDS_READ_MAX holds, and may be
+empty. With a million open holds, all pages take about 0.2 s together. A tenant's page must not end at the id of
+another's hold, so its search goes on in steps until the page is full.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from bankd.core.ledger.commands import HoldRecord, TransferRecord, expiry_ns, is_due
+from bankd.core.ledger.queries import HoldFound, HoldsPage, ListHolds, NotFound
+from bankd.core.ledger.state.accounts import PAGE_RECORDS_MAX, Accounts
+from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.holds import Holds
+from bankd.core.ledger.state.transfers import Transfers
+from bankd.types import HoldState, LegKind, Reason, TimeNs, TxId
+
+HOLDS_READ_MAX: Final = 25_000  # about 5 ms
+
+_ENDED_BY: Final[Mapping[LegKind, HoldState]] = {
+    LegKind.HOLD: HoldState.EMPTY,
+    LegKind.CAPTURE: HoldState.CAPTURED,
+    LegKind.RELEASE: HoldState.RELEASED,
+    LegKind.EXPIRE: HoldState.EXPIRED,
+}
+
+
+def find_hold(transfers: Transfers, hold_id: TxId, time_ns: TimeNs) -> HoldFound | NotFound:
+    """Return a hold as it stands at this time. What history files have under its id must have been read back."""
+    row = transfers.find_row(hold_id)
+    if row is None or (own := transfers.record_at(row)).kind is not LegKind.HOLD:
+        return NotFound()
+    rows = (own, *map(transfers.record_at, transfers.rows_of_hold(hold_id)))
+    return HoldFound(_from_rows(rows, time_ns), rows)
+
+
+def prepare_holds(holds: Holds, accounts: Accounts, query: ListHolds) -> bool:
+    """Do one step of a tenant's search. Return whether it has found more holds than the limit, or all."""
+    number = accounts.numbers.get(query.account) if query.account and query.within else None
+    after: str | None = query.progress.get("after", query.after)
+    if number is None or after is None or not (accounts.held[number] or accounts.incoming[number]):
+        return True
+    ids: list[TxId] = query.progress.setdefault("ids", [])
+    found, after, _ = holds.search(after, number, _limit(query) + 1 - len(ids), HOLDS_READ_MAX)
+    ids += [hold.hold_id for hold in found]
+    is_done = not after or len(ids) > _limit(query)
+    query.progress["after"] = None if is_done else after
+    return is_done
+
+
+def holds_page(holds: Holds, accounts: Accounts, query: ListHolds, time_ns: TimeNs) -> HoldsPage | NotFound:
+    """Return a page of the open holds. The limit of the query is cut to 1 to 1,000."""
+    number = None if query.account is None else accounts.numbers.get(query.account)
+    if number is None and query.account is not None:
+        return NotFound()
+    if number is not None and not (accounts.held[number] or accounts.incoming[number]):
+        return HoldsPage((), "")
+    limit = _limit(query)
+    if query.within:
+        while not prepare_holds(holds, accounts, query):
+            pass
+        ids = query.progress.get("ids", ())
+        found = list(filter(None, map(holds.find, ids[:limit])))  # Some may have changed or ended since their step.
+        next_after, holds_read = ids[limit - 1] if len(ids) > limit else "", min(holds.count, HOLDS_READ_MAX)
+    else:
+        found, next_after, holds_read = holds.search(query.after, number, limit, HOLDS_READ_MAX)
+    return HoldsPage(tuple([_from_open(hold, accounts, time_ns) for hold in found]), next_after, holds_read)
+
+
+def _limit(query: ListHolds) -> int:
+    return min(max(query.limit, 1), PAGE_RECORDS_MAX)
+
+
+def _from_rows(rows: Sequence[TransferRecord], time_ns: TimeNs) -> HoldRecord:
+    own, last = rows[0], rows[-1]
+    expires_ns, held = expiry_ns(own.time_ns, own.optional), last.optional.get("held", 0)
+    expired = last.optional["released"] if last.kind is LegKind.EXPIRE else 0
+    state = _state_if_open(expires_ns, time_ns) if held else _ENDED_BY[last.kind]
+    return HoldRecord(
+        hold_id=own.tx_id,
+        source=own.source,
+        target=own.target,
+        state=state if own.reason is Reason.OK else HoldState.REFUSED,
+        amount=own.optional.get("held", 0),
+        held=held,
+        captured=sum([row.amount for row in rows]),
+        released=sum([row.optional.get("released", 0) for row in rows]) - expired,
+        expired=expired,
+        created_ns=own.time_ns,
+        expires_ns=expires_ns,
+        currency=own.currency,
+        caller=own.optional.get("caller", ""),
+    )
+
+
+def _from_open(hold: OpenHold, accounts: Accounts, time_ns: TimeNs) -> HoldRecord:
+    return HoldRecord(
+        hold_id=hold.hold_id,
+        source=accounts.ids[hold.source],
+        target=accounts.ids[hold.target],
+        state=_state_if_open(hold.expires_ns, time_ns),
+        amount=hold.amount,
+        held=hold.held,
+        captured=hold.captured,
+        released=hold.amount - hold.held - hold.captured,
+        expired=0,
+        created_ns=TimeNs(hold.created_ns),
+        expires_ns=hold.expires_ns,
+        currency=accounts.currency(hold.source),
+        caller=hold.caller,
+    )
+
+
+def _state_if_open(expires_ns: int, time_ns: TimeNs) -> HoldState:
+    return HoldState.DUE if is_due(expires_ns, time_ns) else HoldState.OPEN

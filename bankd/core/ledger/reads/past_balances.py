@@ -1,0 +1,162 @@
+"""Find what all accounts held at a past moment (K48).
+
+Mostly few rows were recorded since, and they are undone. Otherwise a *walk* takes a column of all balances from a row
+where they are known to the row of the moment. They are known before the bank's first row, and before the first row in
+memory, and the walk begins at the nearer one. So it reads at most half of the history, and for a recent month only the
+rows since. It goes in steps: some rows in memory, or one history file, which the driver reads (`BalancesWanted`). Other
+reads take their turns in between.
+
+The columns of the last moments are kept, so all pages of a list and its sums share one walk. A call that is repeated
+after a timeout goes on where the walk stands.
+
+Limits: MOMENTS_MAX columns, each with 8 bytes for an account. While so many walks are unfinished, the question for a
+further moment helps to finish one.
+"""
+
+from array import array
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.filed import BalancesRead, BalancesWanted
+from bankd.core.ledger.queries import Moment
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.transfers import Transfers
+from bankd.types import LogIndex
+
+UNDONE_ROWS_MAX: Final = 20_000  # for one page, which then takes a few milliseconds more
+STEP_ROWS: Final = 65_536  # of a walk in memory: a few milliseconds
+MOMENTS_MAX: Final = 8
+
+
+@attrs.frozen(eq=False)
+class Past:
+    """The bank at a moment. It is valid until the ledger applies the next entry."""
+
+    index: LogIndex  # the last entry that counts
+    row: int  # the first row that does not count
+    count: int  # how many accounts there were, `@opening` included
+    walked: "array[int] | None"  # the balances by number, except that of `@opening`; None: the rows since are few
+
+
+@attrs.define(eq=False)
+class _Walk:
+    moment: Moment
+    balances: "array[int]"  # before `row`
+    row: int
+    goal: int | None  # the first row that does not count; None: it is in a history file that was not read yet
+    index: LogIndex  # the last entry that counts, once `goal` is known
+    wanted: BalancesWanted | None = None  # the driver reads `balances` meanwhile, so they must not change
+
+    @property
+    def is_done(self) -> bool:
+        return self.row == self.goal
+
+    def leads_to(self, moment: Moment) -> bool:
+        """Whether this is the moment of the walk. Later pages of a list name it by the index of the first page."""
+        is_same_index = self.goal is not None and moment.index == self.index
+        return moment == self.moment or (is_same_index and moment.time_ns in (0, self.moment.time_ns))
+
+
+@attrs.define(eq=False)
+class PastBalances:
+    _accounts: Accounts
+    _transfers: Transfers
+    _walks: list[_Walk] = attrs.field(init=False, factory=list)  # the one that was used last comes last
+
+    def step(self, moment: Moment, applied_index: LogIndex) -> Past | BalancesWanted | None:
+        """Do one step towards a moment. Return None if more are needed, or what the driver must read for the next."""
+        transfers = self._transfers
+        row = self._first_row_behind(moment)
+        if row >= transfers.first_row and len(transfers) - row <= UNDONE_ROWS_MAX:
+            last = applied_index if row == len(transfers) else transfers.runs.moment(row)[0] - 1
+            return self._past(self._last_index(moment, last), row, None)
+        walk = next((walk for walk in self._walks if walk.leads_to(moment)), None) or self._begin(moment, row)
+        if walk is None:
+            return self._advance(self._walks[0])
+        self._walks.remove(walk)
+        self._walks.append(walk)
+        return self._past(walk.index, walk.row, walk.balances) if walk.is_done else self._advance(walk)
+
+    def supply(self, read: BalancesRead) -> None:
+        """Take what the driver has read. It may be for a walk that has gone on since, or for one of an older ledger."""
+        for walk in self._walks:
+            if walk.wanted is read.wanted:
+                walk.balances, walk.row, walk.goal, walk.wanted = read.balances, read.row, read.goal, None
+                walk.index = self._last_index(walk.moment, read.goal_index - 1)
+                if walk.row - read.goal > read.goal:  # the beginning of the history is nearer
+                    walk.balances, walk.row = self._accounts.initial_balances(0), 0
+
+    def balances_of(self, past: Past, numbers: Sequence[int]) -> list[int]:
+        """Return what these accounts held."""
+        if past.walked is None:
+            now, undone = self._accounts.balances, self._undone(past.row)
+            found = [now[number] + undone.get(number, 0) for number in numbers]
+        else:
+            found = [past.walked[number] for number in numbers]
+        if OPENING_NUMBER in numbers:
+            found[numbers.index(OPENING_NUMBER)] = self._opening_balance(past)
+        return found
+
+    def all_balances(self, past: Past) -> Sequence[int]:
+        """Return what all accounts of then held, by number. The result is a copy."""
+        balances = (self._accounts.balances if past.walked is None else past.walked)[: past.count]
+        for number, gain in self._undone(past.row).items() if past.walked is None else ():
+            if number < past.count:
+                balances[number] += gain
+        balances[OPENING_NUMBER] = self._opening_balance(past)
+        return balances
+
+    def _undone(self, row: int) -> dict[int, int]:
+        undone = defaultdict[int, int](int)
+        self._transfers.undo(undone, row)
+        return undone
+
+    def _opening_balance(self, past: Past) -> int:
+        return self._accounts.balances[OPENING_NUMBER] + sum(self._accounts.initial_balances(past.count))
+
+    def _past(self, index: LogIndex, row: int, walked: "array[int] | None") -> Past:
+        return Past(index, row, self._accounts.first_opened_at(index + 1), walked)
+
+    def _first_row_behind(self, moment: Moment) -> int:
+        """Return the first row that does not count. If that is in a history file, it may be a later one in a file."""
+        runs = self._transfers.runs
+        by_index = runs.first_row_behind(LogIndex(moment.index)) if moment.index else None
+        by_time = runs.first_row_at(moment.time_ns) if moment.time_ns else None
+        return min([row for row in (by_index, by_time, len(self._transfers)) if row is not None])
+
+    def _last_index(self, moment: Moment, last: int) -> LogIndex:
+        """Return the last entry that counts. `last` is the one before the first row that does not count."""
+        if moment.time_ns and (opened := self._accounts.index_of_opening_since(moment.time_ns)) is not None:
+            last = min(last, opened - 1)
+        return LogIndex(min(last, moment.index or last))
+
+    def _begin(self, moment: Moment, row: int) -> _Walk | None:
+        """Begin a walk, in place of the finished one that was not used for the longest time. None: all are busy."""
+        if len(self._walks) >= MOMENTS_MAX:
+            unused = next((walk for walk in self._walks if walk.is_done), None)
+            if unused is None:
+                return None
+            self._walks.remove(unused)
+        walk = _Walk(moment, self._first_balances(), self._transfers.first_row, None, LogIndex(0))
+        if row >= walk.row:
+            walk.goal, walk.index = row, self._last_index(moment, self._transfers.runs.moment(row)[0] - 1)
+        self._walks.append(walk)
+        return walk
+
+    def _first_balances(self) -> "array[int]":
+        return self._transfers.first_balances_of(len(self._accounts.ids))
+
+    def _advance(self, walk: _Walk) -> BalancesWanted | None:
+        first_row = self._transfers.first_row
+        if walk.goal is None or walk.goal < first_row:
+            walk.wanted = walk.wanted or BalancesWanted(walk.moment, walk.balances, walk.row)
+            return walk.wanted
+        if walk.row < first_row:  # the rows before it have left the memory meanwhile
+            walk.balances, walk.row = self._first_balances(), first_row
+        end = min(walk.row + STEP_ROWS, walk.goal)
+        self._transfers.replay(walk.balances, walk.row, end)
+        walk.row = end
+        return None

@@ -1,0 +1,140 @@
+"""Show the ledger to a reader that sees only the accounts *within* some prefixes (K49).
+
+A row belongs to both of its accounts, so such a reader sees each row that names one of its own. It does not see the
+figures that the row has recorded of the other account. `bankd/auth/tenants.py` applies this to calls and answers.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, TransferRecord, exceeded_limit
+from bankd.core.ledger.excerpt import Excerpt, RecordedRow, Write
+from bankd.core.ledger.state.blocks import RequestAnswer
+from bankd.core.ledger.state.settings import make_bounds
+from bankd.core.velocity import LimitUse
+from bankd.types import BALANCE_MAX, NO_CEILING, NO_FLOOR, AccountId, LegKind, LogIndex, Reason, TimeNs, TxId
+
+Within = tuple[str, ...]  # None of them is empty or begins with "@".
+
+# The columns that both sides of a row see. One that is missing here is not shown.
+SHOWN_COLUMNS: Final = frozenset(
+    {"memo", "reference", "reverses", "currency", "kind", "leg", "legs", "value_date", "labels", "caller", "asked"}
+    | {"up_to", "sweep", "force", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "undone"}
+    | {"balance_min", "balance_max", "available_min", "available_max", "exceeded"}
+    | {"hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires"}
+)
+
+_ABOUT_SOURCE: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED)
+_ABOUT_TARGET: Final = (Reason.CEILING_EXCEEDED,)
+_ABOUT_BOTH: Final = (Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED)  # The figure follows from rows between the two.
+
+
+def sees(within: Within, source: str, target: str) -> bool:
+    """Whether the reader sees a row or a hold with these accounts."""
+    return source.startswith(within) or target.startswith(within)
+
+
+def sees_available(within: Within, reason: int | None, source: str, target: str) -> bool:
+    """Whether the reader sees the figure of a refusal between these accounts."""
+    return (
+        (reason in _ABOUT_SOURCE and source.startswith(within))
+        or (reason in _ABOUT_TARGET and target.startswith(within))
+        or (reason in _ABOUT_BOTH and sees(within, source, target))
+    )
+
+
+def sees_limit(within: Within, use: LimitUse | None, source: str, target: str) -> bool:
+    """Whether the reader sees the velocity limit that refused a payment between these accounts."""
+    return use is not None and (source if use.limit.direction == "out" else target).startswith(within)
+
+
+def row_as_seen(within: Within, record: TransferRecord) -> TransferRecord:
+    """Return a row that the reader sees, without what it says about the other account."""
+    source, target = record.source, record.target
+    if record.available is None and not record.optional:
+        return record
+    values = {name: value for name, value in record.optional.items() if name in SHOWN_COLUMNS}
+    if not sees_limit(within, exceeded_limit(values), source, target):
+        values.pop("exceeded", None)
+    if "up_to" in values and not source.startswith(within):  # It would say that the amount was all that the source had.
+        for name in ("up_to", "sweep", "asked"):
+            values.pop(name, None)
+        if record.kind is LegKind.HOLD:
+            values["asked"] = values.get("held") or record.optional["asked"]
+    available = record.available if sees_available(within, record.reason, source, target) else None
+    return attrs.evolve(record, available=available, optional=values)
+
+
+def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[TransferRecord, ...]:
+    """Return what the reader sees of the rows of one transaction: its own legs, and then also the header."""
+    legs = [row_as_seen(within, row) for row in rows if sees(within, row.source, row.target)]
+    if not legs or len(rows) == 1:
+        return tuple(legs)
+    header = row_as_seen(within, rows[0])
+    if len(legs) < len(rows) - 1:  # A text that all of its legs have replaced is meant for the other legs.
+        shared = header.optional.items() & {item for leg in legs for item in leg.optional.items()}
+        values = {name: value for name, value in header.optional.items() if name == "kind" or (name, value) in shared}
+        header = attrs.evolve(header, optional=values)
+    return (header, *legs)
+
+
+def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> None:
+    """Remove the rows, requests and holds of others from the excerpt for a dry run, before carried values are added.
+
+    If the commands use an id that others have used, they only find that it is taken.
+    """
+    rows, used = excerpt.rows, _used_ids(commands)
+    seen = {id_: row for id_, row in rows.items() if _sees_whole(within, row.record, rows)}
+    excerpt.rows = {id_: _taken(id_) for id_ in rows if id_ in used and id_ not in seen} | {
+        id_: RecordedRow(row_as_seen(within, row.record), row.returned, row.reversals) for id_, row in seen.items()
+    }
+    taken = ("", 0, RequestAnswer.EXISTED, 0)
+    excerpt.requests = {id_: one if one[0].startswith(within) else taken for id_, one in excerpt.requests.items()}
+    excerpt.holds = {id_: one for id_, one in excerpt.holds.items() if one and sees(within, one[0], one[1])}
+    excerpt.totals = attrs.evolve(excerpt.totals, open_holds=max(excerpt.totals.of_callers.values(), default=0))
+
+
+def hide_accounts(within: Within, excerpt: Excerpt) -> None:
+    """Leave the other accounts in such an excerpt only their currency, their state, and the holds that it has.
+
+    To filter the outcomes would not do. A dry run is free, leaves no trace, and may carry any balance for the reader's
+    own accounts. So it could find another account's balance by trying which amounts pass that account's bounds.
+    """
+    held, incoming = Counter[AccountId](), Counter[AccountId]()
+    for source, target, hold in filter(None, excerpt.holds.values()):
+        held[source] += hold.held
+        incoming[target] += hold.held
+    for account, (_, code, bounds, *_) in excerpt.accounts.items():
+        if not account.startswith(within):
+            reserved = min(held[account], BALANCE_MAX), min(incoming[account], BALANCE_MAX)
+            excerpt.accounts[account] = (0, code, make_bounds(NO_FLOOR, NO_CEILING, bounds.state), "", *reserved, ())
+
+
+def _used_ids(commands: Iterable[Write]) -> set[TxId]:
+    """Return the ids under which these commands would record rows."""
+    used = set[TxId]()
+    for command in commands:
+        if isinstance(command, SubmitTransfers):
+            used.update(command.tx_ids)
+        elif isinstance(command, SubmitTransactions):
+            used.update(*[transaction.row_ids for transaction in command.transactions])
+    return used
+
+
+def _sees_whole(within: Within, record: TransferRecord, rows: Mapping[TxId, RecordedRow]) -> bool:
+    """Whether the reader sees a row. A header counts only if all its legs are among these rows, and it sees them."""
+    if record.kind is not LegKind.TRANSACTION:
+        return sees(within, record.source, record.target)
+    legs = (rows.get(TxId(f"{record.tx_id}#{leg}")) for leg in range(1, record.optional["legs"] + 1))
+    return all(leg is not None and sees(within, leg.record.source, leg.record.target) for leg in legs)
+
+
+def _taken(tx_id: TxId) -> RecordedRow:
+    """Return a row that no write can equal or reverse."""
+    nobody, values = AccountId(""), {"kind": LegKind.TRANSACTION.value}
+    return RecordedRow(
+        TransferRecord(tx_id, nobody, nobody, 0, Reason.OK.status, LogIndex(0), TimeNs(0), optional=values)
+    )

@@ -1,0 +1,140 @@
+"""The holds that have not ended (K38). The history has the others.
+
+A hold is one byte string, which two sorted lists share: one by id, and one by expiry. With a UUID it takes 128 bytes,
+and the name of its caller. As objects it would take three times as much, and the garbage collector would visit each.
+
+    id · NUL · caller · the other fields of `OpenHold`, at fixed places
+
+Invariants
+- `Accounts.held` and `Accounts.incoming` are the sums of these holds (M8), because only `add` and `remove` change them.
+- A hold's number is below `placed`, and no other hold has it. So the order by expiry is the same on every node.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
+from operator import itemgetter
+from struct import Struct
+from typing import Final
+
+from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.sorted_records import SortedRecords
+from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX
+
+# Big-endian numbers sort as their bytes do. No id and no name of a caller has a NUL (K5).
+_NUMBERS: Final = Struct(">QQIIqqqQBB")  # the fields of `OpenHold` from `expires_ns` on, its two flags in one byte
+_EXPIRY_KEY: Final = Struct(">QQ")  # the first two of them
+_FLAGS: Final = ((False, False), (True, False), (False, True), (True, True))  # by that byte
+_ACCOUNT: Final = Struct(">I")
+_NUMBERS_AT: Final = -_NUMBERS.size  # these three count from the end of a record
+_SOURCE_AT: Final = _NUMBERS_AT + _EXPIRY_KEY.size
+_TARGET_AT: Final = _SOURCE_AT + _ACCOUNT.size
+
+
+class Holds:
+    """Owns the open holds, and what they reserve in the accounts."""
+
+    def __init__(self, accounts: Accounts) -> None:
+        self.count = 0
+        self.placed = 0  # since the bank began: the number of the next hold
+        self.of_caller = Counter[str]()  # how many each caller with a name has, if any
+        self._accounts = accounts
+        self._by_id = SortedRecords(_id_key, key_is_prefix=True)
+        self._by_expiry = SortedRecords(itemgetter(slice(_NUMBERS_AT, _SOURCE_AT)))  # without those that never expire
+
+    def has_room(self, caller: str) -> bool:
+        """Whether this caller may place another hold (K42)."""
+        if self.count < HOLDS_MAX - HOLDS_RESERVED:
+            return True
+        return self.count < HOLDS_MAX and (not caller or self.of_caller[caller] < CALLER_HOLDS_FEW)
+
+    def find(self, hold_id: str) -> OpenHold | None:
+        record = self._by_id.find(hold_id.encode() + b"\0")
+        return None if record is None else _unpack(record)
+
+    def place(self, hold: OpenHold) -> None:
+        """Add a new hold."""
+        assert hold.number == self.placed, f"{hold} is not the next of {self.placed} holds"
+        self.placed += 1
+        self.add(hold)
+
+    def undo_place(self, hold: OpenHold) -> None:
+        """Take back the last `place`. Its transaction was refused."""
+        self.remove(hold)
+        self.placed -= 1
+
+    def can_add(self, hold: OpenHold) -> bool:
+        """Whether no other hold has the place of this one in the order of expiry."""
+        return self._by_expiry.find(_EXPIRY_KEY.pack(hold.expires_ns, hold.number)) is None
+
+    def add(self, hold: OpenHold) -> None:
+        """Add a hold that was placed before: after a change, or from a frozen state."""
+        key = hold.hold_id.encode() + b"\0"
+        record = key + hold.caller.encode() + _NUMBERS.pack(*hold[2:-2], hold.counts_out + 2 * hold.counts_in)
+        self._by_id.add(key, record)
+        if hold.expires_ns:
+            self._by_expiry.add(record[_NUMBERS_AT:_SOURCE_AT], record)
+        self.count += 1
+        if hold.caller:
+            self.of_caller[hold.caller] += 1
+        self._accounts.reserve(hold.source, hold.target, hold.held)
+
+    def remove(self, hold: OpenHold) -> None:
+        """Remove a hold, which must be exactly as it was added."""
+        self._by_id.remove(hold.hold_id.encode() + b"\0")
+        if hold.expires_ns:
+            self._by_expiry.remove(_EXPIRY_KEY.pack(hold.expires_ns, hold.number))
+        self.count -= 1
+        if hold.caller and (left := self.of_caller.pop(hold.caller) - 1):
+            self.of_caller[hold.caller] = left
+        self._accounts.reserve(hold.source, hold.target, -hold.held)
+
+    @property
+    def next_expiry_ns(self) -> int | None:
+        """When the first hold is due, or None if none ever is."""
+        record = self._by_expiry.first() if self.count else None
+        return None if record is None else _EXPIRY_KEY.unpack_from(record, _NUMBERS_AT)[0]
+
+    def count_due(self, time_ns: int) -> int:
+        return self._by_expiry.count_before(_EXPIRY_KEY.pack(min(max(time_ns, 0), TIME_NS_MAX), self.placed))
+
+    def due(self, time_ns: int, limit: int) -> list[OpenHold]:
+        """Return the first holds that are due at this time, in the order in which they expire."""
+        return list(map(_unpack, islice(self._by_expiry.starting_at(b""), min(self.count_due(time_ns), limit))))
+
+    def search(self, after: str, account: int | None, limit: int, reads_max: int) -> tuple[list[OpenHold], str, int]:
+        """Return the first holds after an id, of one account or of any, among at most `reads_max`.
+
+        Also return the id after which to go on, or "" at the end, and how many holds were read.
+        """
+        reads_max = limit if account is None else reads_max
+        following = self._by_id.starting_at(after.encode() + b"\1")
+        read = found = list(islice(following, reads_max))
+        if account is not None:
+            number = _ACCOUNT.pack(account)
+            found = [one for one in read if one.startswith(number, _SOURCE_AT) or one.startswith(number, _TARGET_AT)]
+        last = found[limit - 1] if len(found) > limit else read[-1] if next(following, None) else None
+        return list(map(_unpack, found[:limit])), "" if last is None else _unpack(last).hold_id, len(read)
+
+    def freeze(self) -> "FrozenHolds":
+        return FrozenHolds(self._by_id.share())
+
+
+class FrozenHolds(Iterable[OpenHold]):
+    """The holds of one moment, in the order of their ids."""
+
+    def __init__(self, chunks: Sequence[Sequence[bytes]]) -> None:
+        self._chunks = chunks
+
+    def __iter__(self) -> Iterator[OpenHold]:
+        return map(_unpack, chain.from_iterable(self._chunks))
+
+
+def _id_key(record: bytes) -> bytes:
+    return record[: record.index(0) + 1]
+
+
+def _unpack(record: bytes) -> OpenHold:
+    numbers = _NUMBERS.unpack_from(record, _NUMBERS_AT)
+    return OpenHold._make((*record[:_NUMBERS_AT].decode().split("\0"), *numbers[:-1], *_FLAGS[numbers[-1]]))

@@ -1,0 +1,75 @@
+"""Byte strings in the order of their keys, as a B-tree of two levels.
+
+A record takes 8 bytes here, where a dict takes over 100 with its key. No step moves more than a chunk, so a million
+records never stop the node, and a frozen state shares the chunks until they change.
+
+Invariant: no two records have the same key. Chunk i has the keys from `_firsts[i]` on, and before `_firsts[i + 1]`.
+Only the first chunk may be empty.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, islice
+from typing import Final
+
+CHUNK_RECORDS_MAX: Final = 1024
+
+
+class SortedRecords:
+    """`key_is_prefix`: each record begins with its key, so that a search need not call `key_of`."""
+
+    def __init__(self, key_of: Callable[[bytes], bytes], *, key_is_prefix: bool = False) -> None:
+        self._key_of = key_of
+        self._search_key = None if key_is_prefix else key_of
+        self._chunks: list[list[bytes]] = [[]]
+        self._firsts = [b""]
+        self._is_shared = [False]  # for each chunk: the result of `share` has it, too
+
+    def add(self, key: bytes, record: bytes) -> None:
+        at = bisect_right(self._firsts, key) - 1
+        chunk = self._own(at) if self._is_shared[at] else self._chunks[at]
+        chunk.insert(bisect_left(chunk, key, key=self._search_key), record)
+        if len(chunk) > CHUNK_RECORDS_MAX:
+            half = len(chunk) // 2
+            self._chunks[at : at + 1] = chunk[:half], chunk[half:]
+            self._firsts.insert(at + 1, self._key_of(chunk[half]))
+            self._is_shared.insert(at + 1, False)
+
+    def remove(self, key: bytes) -> None:
+        """Remove the record with this key, which must exist."""
+        at = bisect_right(self._firsts, key) - 1
+        chunk = self._own(at) if self._is_shared[at] else self._chunks[at]
+        del chunk[bisect_left(chunk, key, key=self._search_key)]
+        if at and not chunk:
+            del self._chunks[at], self._firsts[at], self._is_shared[at]
+
+    def find(self, key: bytes) -> bytes | None:
+        chunk = self._chunks[bisect_right(self._firsts, key) - 1]
+        place = bisect_left(chunk, key, key=self._search_key)
+        return chunk[place] if place < len(chunk) and self._key_of(chunk[place]) == key else None
+
+    def first(self) -> bytes | None:
+        for chunk in self._chunks:
+            if chunk:
+                return chunk[0]
+        return None
+
+    def count_before(self, key: bytes) -> int:
+        at = bisect_right(self._firsts, key) - 1
+        return sum(map(len, self._chunks[:at])) + bisect_left(self._chunks[at], key, key=self._search_key)
+
+    def starting_at(self, key: bytes) -> Iterator[bytes]:
+        """Yield the records from this key on. Nothing may change meanwhile."""
+        at = bisect_right(self._firsts, key) - 1
+        skipped = bisect_left(self._chunks[at], key, key=self._search_key)
+        return islice(chain.from_iterable(self._chunks[at:]), skipped, None)
+
+    def share(self) -> Sequence[Sequence[bytes]]:
+        """Return all records, in chunks that stay as they are."""
+        self._is_shared = [True] * len(self._chunks)
+        return self._chunks.copy()
+
+    def _own(self, at: int) -> list[bytes]:
+        chunk = self._chunks[at] = self._chunks[at].copy()
+        self._is_shared[at] = False
+        return chunk

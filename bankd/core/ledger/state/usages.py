@@ -1,0 +1,87 @@
+"""Count payments against the velocity limits of one account (K43, K44).
+
+An account's `Usages` are replaced and never changed, so undoing a leg and freezing the state only keep the old ones.
+Nothing happens when a period ends: a usage of a past period counts as 0, and the next payment replaces it.
+
+A hold may give back only what a usage has counted. That is so if the hold is no older than the usage, which
+`first_hold` says exactly, even if a limit was removed and set again within one log entry.
+"""
+
+from collections.abc import Iterable
+
+from bankd.core.ledger.state.blocks import Usage
+from bankd.core.velocity import Limit, LimitUse, period_end_ns
+from bankd.types import BALANCE_MAX
+
+Usages = tuple[Usage, ...]
+
+
+def with_limits(old: Usages, limits: Iterable[Limit], time_ns: int, next_hold: int) -> Usages:
+    """Return the usages for new limits. One that has the calendar of an old one keeps what that has counted."""
+    kept = {_calendar(usage.limit): usage for usage in old}
+    return tuple(
+        [kept.get(_calendar(limit), _unused(limit, time_ns, next_hold))._replace(limit=limit) for limit in limits]
+    )
+
+
+def uses(usages: Usages, time_ns: int) -> tuple[LimitUse, ...]:
+    """Return what is used of each limit at this time."""
+    return tuple([LimitUse(*_present(usage, time_ns, 0)[:4]) for usage in usages])
+
+
+def allowance(usages: Usages, time_ns: int) -> int:
+    """Return the most that the limits let one more payment take out of the account."""
+    allowed = BALANCE_MAX
+    for limit, amount, payments, _, _ in [_present(one, time_ns, 0) for one in usages if one.limit.direction == "out"]:
+        if limit.count is not None and payments >= limit.count:
+            return 0
+        if limit.amount is not None:
+            allowed = min(allowed, max(limit.amount - amount, 0))
+    return allowed
+
+
+def counted(usages: Usages, direction: str, amount: int, time_ns: int, next_hold: int) -> Usages | LimitUse | None:
+    """Return the usages after one more payment, or the first limit that it would pass, or None if that is 64 bits."""
+    after = []
+    for usage in usages:
+        if usage.limit.direction != direction:
+            after.append(usage)
+            continue
+        limit, used, payments, resets_ns, first_hold = _present(usage, time_ns, next_hold)
+        if (limit.amount is not None and used + amount > limit.amount) or (
+            limit.count is not None and payments >= limit.count
+        ):
+            return LimitUse(limit, used, payments, resets_ns)
+        if used + amount > BALANCE_MAX:
+            return None
+        after.append(Usage(limit, used + amount, payments + 1, resets_ns, first_hold))
+    return tuple(after)
+
+
+def given_back(usages: Usages, direction: str, hold: int, amount: int, payments: int, time_ns: int) -> Usages:
+    """Return the usages after the hold with this number has released an amount."""
+    return tuple(
+        [
+            usage._replace(amount=usage.amount - amount, payments=usage.payments - payments)
+            if usage.limit.direction == direction and time_ns < usage.resets_ns and hold >= usage.first_hold
+            else usage
+            for usage in usages
+        ]
+    )
+
+
+def describe(usages: Usages) -> bytes:
+    """Return the figures of some usages, for the state digest. The rows that set their limits cover those."""
+    return " ".join([str(figure) for usage in usages for figure in usage[1:]]).encode()
+
+
+def _present(usage: Usage, time_ns: int, next_hold: int) -> Usage:
+    return usage if time_ns < usage.resets_ns else _unused(usage.limit, time_ns, next_hold)
+
+
+def _unused(limit: Limit, time_ns: int, next_hold: int) -> Usage:
+    return Usage(limit, 0, 0, period_end_ns(limit, time_ns), next_hold)
+
+
+def _calendar(limit: Limit) -> tuple[str, str, int]:
+    return limit.direction, limit.period, limit.utc_offset_minutes

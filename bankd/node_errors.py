@@ -1,0 +1,180 @@
+"""The exit codes of both programs, and the errors that end a node. Other modules import them from `bankd.errors`."""
+
+from enum import IntEnum, unique
+from typing import ClassVar
+
+
+@unique
+class Exit(IntEnum):
+    """Process exit codes, shared by bankd and bankctl."""
+
+    OK = 0
+    REFUSED = 1
+    USAGE = 2
+    NOT_FOUND = 3
+    NOT_ALLOWED = 4
+    UNAVAILABLE = 5
+    OUTCOME_UNKNOWN = 6
+    ID_CONFLICT = 7
+    UNHEALTHY = 8
+    INTERNAL = 10
+    INTERRUPTED = 130
+
+
+class NodeError(Exception):
+    """A node cannot start or go on. `bankd` prints it as one line and ends, and `open_bank` raises it.
+
+    `reason` is UPPER_SNAKE_CASE; the message says what happened and what to do next.
+    """
+
+    reason: ClassVar[str] = "NODE_FAILED"
+    exit_code: ClassVar[Exit] = Exit.UNHEALTHY
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Let pickle and copy restore an error without `__init__`, which may take other arguments than the message."""
+        return Exception.__new__, (type(self), *self.args), self.__dict__
+
+
+class ConfigInvalid(NodeError):
+    """The configuration cannot be used. `faults` lists every fault found, one line each."""
+
+    reason = "CONFIG_INVALID"
+
+    def __init__(self, faults: list[str]) -> None:
+        super().__init__("\n".join(faults))
+        self.faults = faults
+
+
+class FileUnusable(NodeError):
+    """A file named on the command line cannot be read or written."""
+
+    reason = "FILE_UNUSABLE"
+    exit_code: ClassVar[Exit] = Exit.USAGE
+
+
+class CertificateUnusable(NodeError):
+    """A file with a certificate, a key or a CA is unreadable, does not match the others, or is another node's."""
+
+    reason = "CERTIFICATE_UNUSABLE"
+
+
+class AddressUnusable(NodeError):
+    """Another process uses the listening address, or this machine does not have it."""
+
+    reason = "ADDRESS_UNUSABLE"
+    exit_code = Exit.UNAVAILABLE
+
+
+class DataDirLocked(NodeError):
+    """Another process holds the data directory."""
+
+    reason = "DATA_DIR_LOCKED"
+
+
+class DataDirForeign(NodeError):
+    """A data directory, or a snapshot, belongs to another node or cluster, or to a newer format."""
+
+    reason = "DATA_DIR_FOREIGN"
+
+
+class DataDirUnusable(NodeError):
+    """The data directory cannot be created, read or written (permissions, not a directory, read-only)."""
+
+    reason = "DATA_DIR_UNUSABLE"
+
+
+class CannotEmbed(NodeError):
+    """A bank cannot run in this process: its folder belongs to a cluster, or this Python cannot run a node."""
+
+    reason = "CANNOT_EMBED"
+
+
+class LogDamaged(NodeError):
+    """The log has damage that no unfinished write explains. It is left unchanged."""
+
+    reason = "LOG_DAMAGED"
+
+
+class MustRefill(NodeError):
+    """A running node found that it lost acknowledged entries, or that its state is wrong.
+
+    Raised by the driver of the replica, caught where the node was started: the node restarts as refilling.
+    """
+
+    reason = "MUST_REFILL"
+
+    def __init__(self, message: str, *, state_is_void: bool, copied: bool = False, began_anew: bool = False) -> None:
+        """`copied`: the data directory is an older copy, so that its term and vote may be old, too.
+
+        `began_anew`: it was made after the cluster began, so nothing in it is worth keeping.
+        """
+        super().__init__(message)
+        self.state_is_void = state_is_void
+        self.copied = copied
+        self.began_anew = began_anew
+
+
+class MustRestart(NodeError):
+    """A running node made a newer state durable, and has too little memory to hold both.
+
+    It restarts within its process, with that state.
+    """
+
+    reason = "MUST_RESTART"
+
+
+class MustJoin(NodeError):
+    """A node that joins a running cluster has no data directory yet, so it does not know the cluster's id.
+
+    Raised before anything is made, caught where the node was started: it asks the seeds for the id, and starts again.
+    """
+
+    reason = "MUST_JOIN"
+
+
+class JoinRefused(NodeError):
+    """A seed refused this node: it belongs to another cluster, or its name is taken, which may be temporary."""
+
+    reason = "JOIN_REFUSED"
+
+
+class NodeRemoved(NodeError):
+    """The cluster has removed this node. `teller` is the node that reported it."""
+
+    reason = "REMOVED"
+
+    def __init__(self, teller: str, index: str) -> None:
+        super().__init__(
+            f"this node was removed from the cluster at log index {index}, says {teller} (to add it again, "
+            "start it with an empty data directory and cluster.join, then run bankctl cluster add-node)"
+        )
+
+
+class UnknownEntryVersion(NodeError):
+    """A committed entry is newer than this program understands; it must not be skipped (K14)."""
+
+    reason = "ENTRY_VERSION_UNKNOWN"
+
+
+class OutOfMemory(NodeError):
+    """The system gave this process no more memory."""
+
+    reason = "OUT_OF_MEMORY"
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the system gave this process no more memory (give it more: "
+            "raise the limit of its container, of its systemd unit, or of ulimit; then start it again)"
+        )
+
+
+class DiskFailed(NodeError):
+    """A write or fsync failed. The content of the disk is unknown, so the process must end and never retry."""
+
+    reason = "DISK_FAILED"
+
+
+class DiskFull(DiskFailed):
+    """The disk ran full in the middle of a write. Nothing of that write was acknowledged."""
+
+    reason = "DISK_FULL"
