@@ -90,3 +90,9 @@ def lock_file(descriptor: int, *, shared: bool = False) -> None:
             os.lseek(descriptor, position, os.SEEK_SET)
     elif fcntl is not None:
         fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+
+
+def unlock_file(descriptor: int) -> None:
+    """Release the lock of `lock_file`, also for the copies of the descriptor that forked children hold."""
+    if fcntl is not None:
+        fcntl.flock(descriptor, fcntl.LOCK_UN)

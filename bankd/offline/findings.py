@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from bankd.snapshot.account_totals import CurrencyTotal
+from bankd.snapshot.account_totals import AccountTotals, CurrencyTotal
 from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex
 
@@ -88,7 +88,15 @@ def holdings(accounts: int, transfers: int, other_rows: int) -> str:
 
 
 def currency_json(total: CurrencyTotal) -> Json:
-    return {**attrs.asdict(total.currency), **numbers_json(total, "accounts", "imbalance", "positive")}
+    held = numbers_json(total, "held") if total.held else {}
+    return {**attrs.asdict(total.currency), **numbers_json(total, "accounts", "imbalance", "positive"), **held}
+
+
+def holds_json(totals: AccountTotals) -> Json:
+    """Return the key `holds`, unless the bank never had one. Its `held` is that of the default currency."""
+    if totals.holds is None:
+        return {}
+    return {"holds": numbers_json(totals.holds, "open", "due", "placed") | numbers_json(totals.currencies[0], "held")}
 
 
 def currency_text(total: CurrencyTotal) -> str:

@@ -8,8 +8,8 @@ directory sound, and the other nodes that answer must be too few for a majority.
     2. Write the result as the first snapshot of a cluster with a new id, whose only voter is this node.
     3. Put that in the place of the old directory, and keep the old one (storage/install_data_dir.py).
 
-The new cluster keeps currencies, accounts, balances, recorded outcomes, index, term, time, digest and the cluster
-version. So a transfer that is sent again gets its recorded answer.
+The new cluster keeps currencies, accounts, balances, holds, recorded outcomes, index, term, time, digest and the
+cluster version. So a transfer that is sent again gets its recorded answer.
 
 Limits: the ledger must fit into memory, and a snapshot and a new log onto the disk next to the old ones.
 """
@@ -46,7 +46,7 @@ from bankd.storage.install_data_dir import finish_replacement, replaced_path
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
 from bankd.wire.entries import decode_configuration, encode_configuration
-from bankd.wire.snapshot_rows import encode_block
+from bankd.wire.snapshots.rows import encode_block
 
 ANSWER_S: Final = 2.0  # for nodes that are probably lost
 REFUSALS: Final = (
@@ -224,6 +224,8 @@ def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
     yield f"{path}: node {identity.node_id} of cluster {identity.cluster} ({identity.cluster_id:016x})"
     yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"  # noqa: E501
     yield f"ledger         {holdings(summary.accounts, summary.transfers, summary.other_rows)}"
+    if summary.totals.holds:
+        yield f"holds          {summary.totals.holds_text}"
     yield f"voters         {' '.join(voters)}, of which too few answer for a majority"
     yield f"may be lost    all writes acknowledged after entry {survivor.last_index}, if there were any: this node cannot know"  # noqa: E501
     if open_entries:

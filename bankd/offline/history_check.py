@@ -1,10 +1,12 @@
 """Check the history files of a data directory.
 
-The content of each must match its name, and no id may occur twice in the whole history.
+The content of each must match its name, and no id may occur twice in the whole history. Its rows must also give the
+holds that the ledger has at the end of the log.
 
 `snapshot_check` reads the transfers in these files, and adds them up.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
@@ -13,13 +15,18 @@ import attrs
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import FiledIds
-from bankd.core.ledger.state.blocks import RequestRows, TransferRows
+from bankd.core.ledger.frozen import FrozenState
+from bankd.core.ledger.queries import AccountsPage, ListAccounts
+from bankd.core.ledger.state.blocks import RequestRows, StateInvalid, TransferRows
 from bankd.errors import NodeError
 from bankd.offline.findings import DAMAGED, SOUND, FileLine, Finding
 from bankd.offline.snapshot_check import SnapshotCheck
+from bankd.snapshot.account_totals import account_blocks
 from bankd.snapshot.backup_history import BackupFile
 from bankd.snapshot.files import open_read_only
 from bankd.snapshot.history_reads import HistoryFiles
+from bankd.snapshot.hold_check import HoldCheck
+from bankd.snapshot.row_check import rows_in_memory
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.history.format import content_id_in
@@ -102,3 +109,45 @@ def _repeated(
                 if id_in(row) == id_:
                     return f"a new id for each {what}, not again that of row {row}"
     return None
+
+
+def find_wrong_hold(ledger: Ledger, files: HistoryFiles) -> Finding | None:
+    """Return the damage if the holds of a replayed ledger do not follow from its rows (M8, M9).
+
+    Each snapshot has had this check. Here it also covers the entries after the last one.
+    """
+    state, check = ledger.freeze(), HoldCheck()
+    if not state.head.holds_placed:
+        return None
+    try:
+        for number in range(len(files.files)):
+            for block in files.reader(number).blocks():
+                if "kind" in block.optional:
+                    check.add(block.entries(), block.rows())
+        for entries, rows in rows_in_memory(state):
+            check.add(entries, rows)
+        check.finish(state.holds, state.head.holds_placed)
+        _check_held(ledger, state)
+    except StateInvalid as expected:
+        return Finding("ledger", None, f"expected {expected}")
+    except NodeError as error:
+        return Finding(HISTORY, None, f"expected transfers that can be read, not {error}")
+    return None
+
+
+def _check_held(ledger: Ledger, state: FrozenState) -> None:
+    """Raise StateInvalid unless `held` and `incoming` of each account are the sums of its open holds."""
+    ids = ["", *[id_ for rows, _ in account_blocks(state) for id_ in rows.ids]]  # by number
+    held, incoming = Counter[str](), Counter[str]()
+    for hold in state.holds:
+        held[ids[hold.source]] += hold.held
+        incoming[ids[hold.target]] += hold.held
+    page = AccountsPage((), more=True)
+    while page.more:
+        found = ledger.read(ListAccounts(after=page.records[-1].account if page.records else "", limit=1000))
+        assert isinstance(found, AccountsPage), f"{found!r} for a list of the present accounts"
+        page = found
+        for one in page.records:
+            if (one.held, one.incoming) != (held[one.account], incoming[one.account]):
+                sums = f"{held[one.account]} held and {incoming[one.account]} incoming"
+                raise StateInvalid(f"account {one.account!r} to have {sums}, not {one.held} and {one.incoming}")

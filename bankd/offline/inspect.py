@@ -24,6 +24,7 @@ from bankd.offline.findings import (
     currency_json,
     currency_text,
     field_lines,
+    holds_json,
     identity_json,
     number_json,
     numbers_json,
@@ -271,4 +272,7 @@ def _snapshot_fields(found: SnapshotCheck) -> Json:
                 fields[key] = {str(name): str(count) for name, count in sorted(counts.items())}
         if content.totals.negative_accounts:
             fields["below_zero"] = str(content.totals.negative_accounts)
+        if content.totals.limited_accounts:
+            fields["with_velocity"] = str(content.totals.limited_accounts)
+        fields |= holds_json(content.totals)
     return fields

@@ -23,6 +23,7 @@ from bankd.offline.findings import (
     currency_json,
     currency_text,
     holdings,
+    holds_json,
     identity_json,
     number_json,
     numbers_json,
@@ -109,6 +110,7 @@ def as_json(report: Report) -> Json:
             "digest": ledger.digest.hex(),
             **(numbers_json(ledger, "other_rows") if ledger.other_rows else {}),
             **({"currencies": [*map(currency_json, totals.currencies)]} if totals.has_currencies else {}),
+            **holds_json(totals),
         },
         "start": {
             "outcome": report.start.outcome.value,
@@ -139,6 +141,8 @@ def _facts(report: Report) -> Iterator[tuple[str, str]]:
     yield "ledger", f"{holdings(ledger.accounts, ledger.transfers, ledger.other_rows)}; {ledger.totals}"
     for total in ledger.totals.currencies if ledger.totals.has_currencies else ():
         yield "currency", currency_text(total)
+    if ledger.totals.holds:
+        yield "holds", ledger.totals.holds_text
     yield "digest", f"{ledger.digest.hex()} after index {ledger.index}{_doubt(report)}"
     yield "start", report.start.sentence
     for note in report.notes:

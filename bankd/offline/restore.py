@@ -4,9 +4,10 @@ Run on every node with that node's configuration, it gives all of them the same 
 its name, its first members and the backup (snapshot/start.py), and so do the snapshot's bytes.
 So the nodes need not agree on it by a vote.
 
-Unchanged: currencies, accounts, balances, every recorded outcome, term, time, digest and the cluster version. So a
-transfer that is sent again gets its recorded answer. New: the cluster's id, so nodes of the old cluster and of this
-one refuse each other; and the members, which are those of `bootstrap`.
+Unchanged: currencies, accounts, balances, holds, every recorded outcome, term, time, digest and the cluster version. So
+a transfer that is sent again gets its recorded answer. Holds whose time has passed since are left to the first leader,
+so that they expire in the log. New: the cluster's id, so nodes of the old cluster and of this one refuse each other;
+and the members, which are those of `bootstrap`.
 
 The log begins after the snapshot, with the term of its last entry and no vote: no node of this cluster has voted yet.
 It also begins after all that the old cluster may have committed since the backup (`base_index_after`).
@@ -29,6 +30,8 @@ from bankd.commandline.output import show_outcome
 from bankd.config import Config
 from bankd.core.raft.messages import Configuration
 from bankd.errors import ConfigInvalid, Exit, FileUnusable
+from bankd.offline.findings import holds_json
+from bankd.snapshot.account_totals import AccountTotals, add_up_accounts
 from bankd.snapshot.backup_history import BackupFile, BackupHistory
 from bankd.snapshot.files import open_read_only, open_snapshot, read_state
 from bankd.snapshot.history_reads import Readers
@@ -45,7 +48,7 @@ from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
 from bankd.wire.entries import encode_configuration
-from bankd.wire.snapshot_rows import with_index
+from bankd.wire.snapshots.rows import with_index
 
 INDEX_STEP: Final = 10**12  # a cluster that commits 1,000 entries a second needs 30 years for them
 
@@ -59,6 +62,7 @@ class Restored:
     backup_cluster_id: ClusterId
     accounts: int
     transfers: int
+    totals: AccountTotals
 
 
 def run(file: Path, config: Config, *, as_table: bool) -> int:
@@ -91,8 +95,9 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
         )
     # Read all of it first: a damaged backup leaves no trace.
     state = read_state(backup)
+    frozen = state.ledger.freeze()
     with closing(BackupHistory(backup)) as history:
-        other_rows = history.check(state.ledger.freeze(), lambda size: None)
+        other_rows = history.check(frozen, lambda size: None)
     accounts, transfers = state.ledger.account_count, state.ledger.transfer_count - other_rows.total()
     identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
     bootstrap = config.cluster.bootstrap
@@ -104,7 +109,7 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
         beside = backup.path.parent
         ids_from = beside, beside.parent / HISTORY  # the second one if the backup is a copy of a data directory
         create_with_state(disk, path, identity, header, backup.chunks(), options, history, ids_from)
-    return Restored(identity, header, backup.header.cluster_id, accounts, transfers)
+    return Restored(identity, header, backup.header.cluster_id, accounts, transfers, add_up_accounts(frozen))
 
 
 def _identity(config: Config, origin: bytes, directory_id: int) -> Identity:
@@ -182,6 +187,8 @@ def _as_text(restored: Restored, file: Path, config: Config) -> Iterator[str]:
     yield f"cluster  {identity.cluster_id:016x}, a new one: nodes of cluster {restored.backup_cluster_id:016x} refuse it"  # noqa: E501
     yield f"members  {' '.join(members)}"
     yield f"ledger   {restored.accounts:,} accounts, {restored.transfers:,} transfers, as after index {header.index}"
+    if restored.totals.holds:
+        yield f"holds    {restored.totals.holds_text}. Those whose time has passed expire when the cluster starts"
     yield f"digest   {header.digest.hex()}"
     yield f"log      begins after index {base_index_after(header.index)}, so watches of the old cluster can continue where they were"  # noqa: E501
     yield f"next     {first}start each with `bankd serve CONFIG`"
@@ -205,4 +212,5 @@ def _as_json(restored: Restored, file: Path, config: Config) -> dict[str, object
         "digest": header.digest.hex(),
         "accounts": str(restored.accounts),
         "transfers": str(restored.transfers),
+        **holds_json(restored.totals),
     }

@@ -14,7 +14,7 @@ import attrs
 from bankd.client.results import rfc3339
 from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Entry, EntryType, HardState
-from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.offline.findings import Json, counted
 from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
@@ -154,7 +154,8 @@ def _held_commands(body: bytes) -> tuple[str, Json]:
     parts += [f"{counts['unreadable']} unreadable"] if counts["unreadable"] else []
     holds: Json = {"time": rfc3339(batch.time_ns), "cluster_version": batch.version, "commands": len(batch.commands)}
     callers = sorted({name for command in batch.commands for name in _callers(command)})
-    return ", ".join(parts) or "no commands", holds | counts | more | ({"callers": callers} if callers else {})
+    idle = "no commands (an idle leader lets holds expire)" if batch.version >= HOLDS_SINCE else "no commands"
+    return ", ".join(parts) or idle, holds | counts | more | ({"callers": callers} if callers else {})
 
 
 def _callers(command: Command) -> Sequence[str]:

@@ -19,7 +19,7 @@ from bankd.commandline.terminal import Progress, size_of
 from bankd.errors import DataDirUnusable, FileUnusable
 from bankd.offline.files import list_names
 from bankd.offline.findings import DAMAGED, NOT_CHECKED, NOT_READ_BACK, SET_ASIDE, SOUND, FileLine, Finding
-from bankd.offline.history_check import check_files, find_repeated_id
+from bankd.offline.history_check import check_files, find_repeated_id, find_wrong_hold
 from bankd.offline.inspect import run_snapshots
 from bankd.offline.log_check import LogCheck
 from bankd.offline.replay import Replay
@@ -96,7 +96,8 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
         state = check_state(data_dir, log, owner)
         replay = Replay()
         _replay(replay, log, snapshots, progress)
-    repeated = None if history_damages else find_repeated_id(replay.ledger, replay.history)
+    finders = () if history_damages else (find_repeated_id, find_wrong_hold)
+    in_rows = [damage for find in finders if (damage := find(replay.ledger, replay.history)) is not None]
     ledger, marker, peers = replay.summary(), check_marker(data_dir), check_peers(data_dir)
     is_written = log.damages or state.lines or any(line.batches for line in log.files)
     if not meta.lines and is_written:
@@ -133,7 +134,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *(found.damage for found in snapshots if found.damage is not None),
             *history_damages,
             *replay.damages,
-            *([] if repeated is None else [repeated]),
+            *in_rows,
         ],
         log_damaged=bool(log.damages),
     )

@@ -1,11 +1,13 @@
-"""Add up the accounts of a state, for the commands that verify and describe it."""
+"""Add up the accounts and the open holds of a state, for the commands that verify and describe it."""
 
+from array import array
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
 import attrs
 
+from bankd.core.ledger.commands import is_due
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.types import DEFAULT_CURRENCY, AccountState, Currency
@@ -20,6 +22,7 @@ class CurrencyTotal:
     accounts: int = 0  # without `@opening`
     imbalance: int = 0  # the sum of all balances, which must be 0 (M1)
     positive: int = 0  # the sum of the balances above 0
+    held: int = 0  # the sum of what its open holds reserve
 
     @property
     def name(self) -> str:
@@ -30,15 +33,34 @@ class CurrencyTotal:
 
 
 @attrs.frozen
+class HoldCounts:
+    open: int
+    due: int  # of the open ones, at the time of the last entry
+    placed: int  # since the bank began
+
+    def __str__(self) -> str:
+        due = f" ({self.due:,} due)" if self.due else ""
+        return f"{self.open:,} open{due}, {self.placed - self.open:,} ended"
+
+
+@attrs.frozen
 class AccountTotals:
     currencies: tuple[CurrencyTotal, ...]  # the default one first
     negative_accounts: int  # without `@opening`
     states: Mapping[AccountState, int]  # how many accounts have each, without the open ones
+    limited_accounts: int  # that have velocity limits
+    holds: HoldCounts | None  # None: the bank never had one
 
     @property
     def has_currencies(self) -> bool:
         """Whether the bank has added a currency, or has given its default currency a code."""
         return [total.currency for total in self.currencies] != [DEFAULT_CURRENCY]
+
+    @property
+    def holds_text(self) -> str:
+        """How many holds there are and what they reserve, in words."""
+        held = [total.money(total.held) for total in self.currencies if total.held]
+        return f"{self.holds}; {' and '.join(held) or 'nothing'} is held"
 
     @property
     def imbalance(self) -> int:
@@ -60,9 +82,11 @@ class AccountTotals:
 def add_up_accounts(state: FrozenState) -> AccountTotals:
     totals = [CurrencyTotal(currency) for currency in state.head.currencies]
     totals[0].imbalance = state.head.opening_balance  # `@opening` has the default currency
-    negative, states = 0, Counter[AccountState]()
+    negative, limited, states, currencies = 0, 0, Counter[AccountState](), array("H", [0])
     for rows, settings in account_blocks(state):
         states.update(settings.states)
+        currencies.extend(settings.currencies)
+        limited += len(rows.velocity)
         for number, balance in zip(settings.currencies, rows.balances, strict=True):
             total = totals[number]
             total.accounts += 1
@@ -70,7 +94,12 @@ def add_up_accounts(state: FrozenState) -> AccountTotals:
             total.positive += max(balance, 0)
             negative += balance < 0
     del states[AccountState.OPEN]
-    return AccountTotals(tuple(totals), negative, states)
+    head, due = state.head, 0
+    for hold in state.holds:
+        totals[currencies[hold.source]].held += hold.held
+        due += is_due(hold.expires_ns, head.last_time_ns)
+    holds = HoldCounts(head.holds, due, head.holds_placed) if head.holds_placed else None
+    return AccountTotals(tuple(totals), negative, states, limited, holds)
 
 
 def account_blocks(state: FrozenState) -> Iterator[tuple[AccountRows, SettingsRows]]:

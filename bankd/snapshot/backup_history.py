@@ -12,9 +12,9 @@ import attrs
 
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
 from bankd.core.ledger.frozen import FrozenState
-from bankd.core.ledger.state.blocks import ROWS_MAX, StateInvalid
+from bankd.core.ledger.state.blocks import StateInvalid
 from bankd.errors import FileUnusable
-from bankd.snapshot.row_check import RowCheck
+from bankd.snapshot.row_check import RowCheck, rows_in_memory
 from bankd.storage.files.damage import SnapshotDamaged, damaged, pread_or_damaged
 from bankd.storage.files.disk import DiskFile
 from bankd.storage.files.file_names import HISTORY
@@ -103,7 +103,7 @@ class BackupHistory:
         return Filed(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> Counter[str]:
-        """Read and check all rows (`row_check`). Return how many are not transfers, by kind.
+        """Read and check all rows (`row_check`). Return how many are neither transfers nor captures, by kind.
 
         `watch` gets the bytes that were read.
 
@@ -114,9 +114,8 @@ class BackupHistory:
             for file in self._snapshot.header.files:
                 self._check_file(file, rows)
                 watch(file.size_bytes)
-            for begin in range(state.first_row, state.head.transfers, ROWS_MAX):
-                end = min(begin + ROWS_MAX, state.head.transfers)
-                rows.add(state.entry_rows(begin, end), state.transfer_rows(begin, end))
+            for entries, block in rows_in_memory(state):
+                rows.add(entries, block)
             rows.finish()
         except StateInvalid as expected:
             raise SnapshotDamaged(f"{self._snapshot.path}: expected {expected}", str(expected)) from None

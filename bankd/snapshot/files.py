@@ -44,15 +44,15 @@ Watch = Callable[[int, int], None]
 
 @attrs.frozen
 class Content:
-    """The content of a sound snapshot: the balances of each currency add up to 0, and transactions are whole."""
+    """The content of a sound snapshot: the balances of each currency add up to 0, and its rows pass `row_check`."""
 
     chunks: int
     content_bytes: int  # before compression
     content_id: bytes
     accounts: int
-    transfers: int  # recorded outcomes
+    transfers: int  # recorded outcomes, captures included
     openings: int  # recorded requests to open an account
-    other_rows: Counter[str]  # the rows of the history that are not transfers, by kind
+    other_rows: Counter[str]  # the rows of the history that are neither transfers nor captures, by kind
     totals: AccountTotals
 
 

@@ -8,7 +8,6 @@ A call that blocks waits for one or two turns of a busy event loop, and for the 
 system calls. So there are few, and each does much.
 """
 
-from array import array
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
@@ -16,6 +15,7 @@ from typing import Final
 
 import numpy as np
 
+import bankd.core.ledger.state.account_arrays  # noqa: F401  (the ledger would load it while the node serves)
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX
@@ -36,8 +36,7 @@ from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Report, no_report
 
-ACCOUNTS_STEP: Final = 2_000  # whose balances are asked for in one step of a millisecond
-PAGES_STEP: Final = 8  # of the table by account, in the same time
+PAGES_STEP: Final = 8  # of the table by account, in one step of a millisecond
 BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos
 
 Written = tuple[HistoryFile, TableBuilder]  # a new file, and its ids
@@ -69,7 +68,8 @@ def extend_history(
     for kind, firsts in due.items():
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
         if kind is RowKind.TRANSFERS and firsts:
-            write = partial(_write_transfers, store, state, (yield from _first_balances(state)))
+            write = partial(_write_transfers, store, state, np.array(state.first_balances(), np.int64))
+            yield None
         for first in firsts:
             file, ids = yield from write(range(first, first + firsts.step))
             files[kind] += (file,)
@@ -86,17 +86,6 @@ def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> 
     due = range(files * file_rows, min(end, ROWS_END, HISTORY_FILES_MAX * file_rows) - file_rows + 1, file_rows)
     assert not due or due.start == first, f"history files end with row {due.start}, and memory begins with {first}"
     return due
-
-
-def _first_balances(state: FrozenState) -> Work[Balances]:
-    """What each account held before the first row in memory."""
-    accounts = state.head.accounts + 1
-    balances = array("q", [0])  # of `@opening`, which takes part in no transfer
-    while len(balances) < accounts:
-        numbers = range(len(balances), min(len(balances) + ACCOUNTS_STEP, accounts))
-        balances.extend(map(state.first_balance, numbers))
-        yield None
-    return np.array(balances, np.int64)
 
 
 def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances, rows: range) -> Work[Written]:

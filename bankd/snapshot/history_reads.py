@@ -15,10 +15,13 @@ import attrs
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
+    BalancesRead,
     BalancesWanted,
+    BlocksWanted,
     FiledIds,
     FiledTransfer,
     HistoryFile,
+    HistoryResult,
     PageRead,
     PageWanted,
     RecordedRequest,
@@ -28,19 +31,23 @@ from bankd.core.ledger.filed import (
     Wanted,
     of_kind,
 )
-from bankd.core.ledger.queries import ListTransfers
-from bankd.core.ledger.reads.conditions import row_matches, tests_values
+from bankd.core.ledger.queries import ListTransfers, Moment
+from bankd.core.ledger.reads.conditions import exact_value, row_matches, tests_values
 from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, VALUES_READ_MAX
-from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.blocks import ROWS_MAX
+from bankd.snapshot.filed_balances import balances_before
+from bankd.snapshot.history_search import Passed, Search
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import Found, IdIndex
+from bankd.storage.history.id_segment import Segment
 from bankd.storage.history.reader import HistoryReader
-from bankd.types import LogIndex, TimeNs, TransferStatus
+from bankd.storage.history.reference_index import ReferenceIndex
+from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
+STORED_BYTES_MAX: Final = 256 << 10  # of blocks that are handed out as they are, for one answer
 BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
 
 
@@ -61,6 +68,7 @@ class HistoryFiles:
 
     source: Readers
     listed: tuple[HistoryFile, ...]  # of both kinds
+    references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
     files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
         init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
     )
@@ -72,6 +80,10 @@ class HistoryFiles:
 
     def reader_of(self, row: int) -> HistoryReader:
         return self.reader(row // self.reader(0).end_row)
+
+    def reference_segment(self, row: int) -> Segment | None:
+        """Return the segment of the index by reference that covers this row, if there is a usable one."""
+        return self.references.segment_of(self.files[row // self.reader(0).end_row])
 
     def transfer(self, row: int) -> FiledTransfer:
         return self.block_of(row).transfer(row)
@@ -129,12 +141,14 @@ class HistoryFiles:
                 yield from self.reader(number).balances_of(account, begin, end, newest_first=newest_first)
 
 
-def read_history(files: HistoryFiles, wanted: Wanted) -> Work[RowsRead | PageRead]:
+def read_history(files: HistoryFiles, wanted: Wanted) -> Work[HistoryResult]:
     """Read what the ledger wants. Raises SnapshotDamaged, HistoryUnreadable and SegmentUnusable."""
     if isinstance(wanted, PageWanted):
         return (yield from _read_page(files, wanted))
     if isinstance(wanted, BalancesWanted):
         return (yield from _read_balances(files, wanted))
+    if isinstance(wanted, BlocksWanted):
+        return (yield from blocking(partial(_read_blocks, files, wanted.row)))
     return (yield from _read_rows(files, wanted))
 
 
@@ -147,14 +161,23 @@ def apply_entry(
     return decided
 
 
+def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
+    reader = files.reader_of(row)
+    blocks = tuple(reader.stored_blocks(row, STORED_BYTES_MAX))
+    return PageRead((), (), None, None, 0, blocks=blocks, first_row=reader.block_rows(row).start)
+
+
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
-    """For an entry, that is one row for each id, however often it was reversed: reading all reversals could take more
-    memory than a node has.
+    """Read the rows with these ids. A read also gets the reversals of a transfer, and the rows that changed a hold.
+
+    An entry gets only one row for each id: those that refer to its many ids could take more memory than a node has.
     """
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
     def note(id_: str, found: Found) -> None:
-        rows.update(found.rows, () if wanted.entries else found.reversals)
+        rows.update(found.rows)
+        if not wanted.entries:
+            rows.update(found.reversals, found.hold_changes)
         if found.reversals:
             returned[id_] = sum(found.reversals.values()), len(found.reversals)
 
@@ -191,7 +214,7 @@ class _Page:
     """A page in the making."""
 
     query: ListTransfers
-    rows: Iterator[tuple[int, int]]  # that may match, in order, each with the account's balance
+    rows: Iterator[tuple[int, int] | Passed]  # that may match, in order, each with the account's balance
     limit: int
     transfers: list[FiledTransfer] = attrs.field(factory=list)
     found: list[int] = attrs.field(factory=list)  # their rows
@@ -209,12 +232,15 @@ class _Page:
                 if next(self.rows, None) is None:
                     self.last = None
                 return True
-            row, balance = next(self.rows, (None, 0))
-            if row is None:
+            following = next(self.rows, None)
+            if following is None:
                 self.last = None
                 return True
-            self.last = row
-            self._read_row(files, row, balance)
+            self.last = following[0]
+            if isinstance(following, Passed):
+                self.reads += 1
+            else:
+                self._read_row(files, *following)
         return False
 
     def _read_row(self, files: HistoryFiles, row: int, balance: int) -> None:
@@ -255,7 +281,10 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         balance = yield from blocking(partial(_balance_before, files, number, end if newest_first else begin))
         balance = wanted.opening if balance is None else balance
     limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-    if number is None:
+    found: Iterator[tuple[int, int] | Passed]
+    if (exact := exact_value(query)) is not None:
+        found = Search(files, exact, number).rows(range(begin, end)[:: -1 if newest_first else 1])
+    elif number is None:
         found = _rows_of_all(files, query, begin, end)
     else:
         found = files.balances_of(number, begin, end, newest_first=newest_first)
@@ -308,29 +337,17 @@ def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
     return None if found is None else found[1]
 
 
-def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[PageRead]:
-    """An account held what it held before its next transfer.
-
-    So only the files since the log index are read, in order.
-    """
-    begin = yield from blocking(partial(files.first_row_behind, wanted.at_index))
-    found = dict[int, int]()
-    while begin < wanted.end:
-        end = min((yield from blocking(partial(files.reader_of, begin))).end_row, wanted.end)
-        missing = (number for number in wanted.numbers if number not in found and number != OPENING_NUMBER)
-        while step := list(islice(missing, BLOCKS_STEP)):
-            found.update((yield from blocking(partial(_balances_before_next, files, step, begin, end))))
-        begin = end
-    pairs = zip(wanted.numbers, wanted.page.records, strict=True)
-    return PageRead((), tuple([found.get(number, record.balance) for number, record in pairs]), None, None, 0)
+def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[BalancesRead]:
+    """Go towards the moment, as far as the end of one file. Other reads of the files need not wait for more."""
+    goal, goal_index = yield from blocking(partial(_first_row_after, files, wanted.moment))
+    reader = yield from blocking(partial(files.reader_of, wanted.row - 1 if goal < wanted.row else wanted.row))
+    row = min(max(goal, reader.first_row), reader.end_row)
+    balances = yield from balances_before(reader, row, wanted.balances, wanted.row)
+    return BalancesRead(wanted, balances, row, goal, goal_index)
 
 
-def _balances_before_next(files: HistoryFiles, numbers: Sequence[int], begin: int, end: int) -> dict[int, int]:
-    """Return what the accounts held before row `begin`. Those without a transfer from there to `end` are left out."""
-    found = {}
-    for number in numbers:
-        for row, after in islice(files.balances_of(number, begin, end, newest_first=False), 1):
-            transfer = files.transfer(row)
-            moved = transfer.record.amount if transfer.record.status is TransferStatus.COMMITTED_OK else 0
-            found[number] = after + moved if transfer.source == number else after - moved
-    return found
+def _first_row_after(files: HistoryFiles, moment: Moment) -> tuple[int, int]:
+    """Return the first row that was recorded after a moment, and its log index. The files must have that row."""
+    rows = [files.first_row_behind(moment.index)] if moment.index else []
+    rows += [files.first_row_at(moment.time_ns)] if moment.time_ns else []
+    return min(rows), files.index_of(min(rows))

@@ -30,8 +30,8 @@ from bankd.storage.files.damage import damaged
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import IdIndex, filter_bits, merges
 from bankd.storage.history.id_segment import BytesFile, Contents, Segment, SegmentUnusable, encode_segment, names_from
-from bankd.storage.history.id_table import TableBuilder
-from bankd.storage.history.store import ID_BYTES, HistoryStore
+from bankd.storage.history.id_table import LINKING_COLUMNS, TableBuilder
+from bankd.storage.history.store import HistoryStore
 from bankd.types import Report, no_report
 
 BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte
@@ -143,7 +143,7 @@ class Indexer:
         """Make the segment of one file."""
         builder = collected or (yield from self._collect(file, first_row))
         table = yield from blocking(builder.table)
-        records = len(table.ids) + len(table.reversals)
+        records = len(table.ids) + len(table.links)
         contents = Contents((file,), first_row, builder.end_row, records, builder.greatest)
         with suppress(DiskFull, SegmentUnusable):
             draft = yield from SegmentDraft.begin(self._store, contents, [table], draft_name)
@@ -159,8 +159,11 @@ class Indexer:
         for row in range(first_row, reader.end_row, BLOCKS_STEP * ROWS_MAX):
             blocks = yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))
             for count, block in enumerate(blocks, 1):
-                rows = block.rows() if isinstance(block, HistoryBlock) and "reverses" in block.optional else None
-                builder.add(block.ids.values(), rows)  # decoding the other columns would take half as long again
+                if isinstance(block, HistoryBlock) and block.optional.keys() & LINKING_COLUMNS:
+                    rows = block.rows()
+                    builder.add(rows.ids, rows)
+                else:
+                    builder.add(block.ids.values())  # decoding the other columns would take half as long again
                 if count % HASHED_BLOCKS_STEP == 0:
                     yield None
         return builder
@@ -187,7 +190,7 @@ class Indexer:
         It does not begin if it would take the room that writes need: it would be tried again and again.
         """
         contents = Contents.joined([segment.contents for segment in segments])
-        yield from blocking(lambda: self._store.require_room_for(ID_BYTES * contents.records))
+        yield from blocking(lambda: self._store.require_room_for(sum(segment.size_bytes for segment in segments)))
         return (yield from SegmentDraft.begin(self._store, contents, segments, draft_name))
 
     # Tidying

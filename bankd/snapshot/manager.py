@@ -54,15 +54,15 @@ from bankd.status import SnapshotPart
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import file_name
 from bankd.storage.history.reader import HistoryUnreadable
-from bankd.storage.history.store import ID_BYTES, ROW_BYTES
+from bankd.storage.history.store import ID_BYTES, LINK_BYTES, ROW_BYTES
 from bankd.storage.snapshots.format import CHUNK_BYTES, SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotGone, SnapshotStore
 from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Report, no_report
 from bankd.wire.requests import ReadSnapshot
-from bankd.wire.snapshot_codec import PART_BYTES_MAX, snapshot_damaged, snapshot_not_found, snapshot_offset_wrong
-from bankd.wire.snapshot_rows import encode_block
+from bankd.wire.snapshots.calls import PART_BYTES_MAX, snapshot_damaged, snapshot_not_found, snapshot_offset_wrong
+from bankd.wire.snapshots.rows import encode_block
 
 SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds
 FILED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
@@ -129,12 +129,15 @@ class SnapshotManager:
     def due_history_bytes(self, ledger: Ledger) -> int:
         """Estimate the room for the next file of transfers, with its ids, if the ledger has all of them;
         otherwise 0.
+
+        In a bank that has had holds, every row may be one that changes a hold, as when many expire together.
         """
         filed = ledger.filed
         if ledger.transfer_count - (0 if filed is None else filed.rows) < self._file_rows:
             return 0
         newest = () if filed is None else of_kind(filed.files, RowKind.TRANSFERS)[-1:]  # with memos it is larger
-        return max([ROW_BYTES * self._file_rows, *[file.size_bytes + ID_BYTES * self._file_rows for file in newest]])
+        sizes = [ROW_BYTES * self._file_rows, *[file.size_bytes + ID_BYTES * self._file_rows for file in newest]]
+        return max(sizes) + (LINK_BYTES * self._file_rows if ledger.holds_placed else 0)
 
     def handle_effects(self, effects: Effects) -> None:
         """Put the snapshot work that a turn asks for into the queues."""

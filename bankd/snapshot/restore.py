@@ -31,7 +31,7 @@ from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId, Report, no_report
 from bankd.wire.entries import decode_configuration
-from bankd.wire.snapshot_rows import decode_blocks
+from bankd.wire.snapshots.rows import decode_blocks
 
 _ROWS: Final = "the rows of a ledger"
 

@@ -1,4 +1,4 @@
-"""Write a segment of the id index (storage/history/id_segment.py) in steps. It may rest between any two of them."""
+"""Write a segment of an index (storage/history/id_segment.py) in steps. It may rest between any two of them."""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -32,7 +32,7 @@ class SegmentDraft:
     ) -> Work["SegmentDraft"]:
         """`name` is the temporary one."""
         file = yield from blocking(lambda: store.create(name))
-        parts = encode_segment(contents, sources, filter_bits(contents.files))
+        parts = encode_segment(contents, sources, 0 if contents.of_references else filter_bits(contents.files))
         return cls(contents, store, file, parts, parts_of(contents.records))
 
     @property
@@ -76,4 +76,5 @@ class SegmentDraft:
         name, first = self.contents.name, self.contents.files[0]
         self._append_next()  # the directory
         self._file.publish(name)
-        return Segment(partial(self._store.open_segment, name), first.kind, first.number)
+        open_file = partial(self._store.open_segment, name)
+        return Segment(open_file, first.kind, first.number, of_references=self.contents.of_references)

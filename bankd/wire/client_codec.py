@@ -5,22 +5,28 @@ outside 64 bits is the caller's bug. Decoders trust nothing: a response that is 
 to what was asked, raises ProtocolError, and the connection that brought it must be closed.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Final, assert_never
 
-from bankd.core.columns import NO_VALUES, STORED, Kind, Values
-from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import AccountCreated, AccountRecord, RowDetail, TransferRecord, TransfersDone
-from bankd.core.ledger.queries import AccountsPage, BalanceSum, ListTransfers, SumsFound, TransfersPage
+from bankd.core.days import is_day
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, Closing, RowDetail, TransferRecord, TransfersDone
+from bankd.core.ledger.queries import (
+    AccountsPage,
+    BalanceFound,
+    BalanceSum,
+    HoldFound,
+    HoldsPage,
+    ListTransfers,
+    SumsFound,
+    TransfersPage,
+)
 from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import (
-    DEFAULT_CURRENCY,
-    NO_CEILING,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     AccountId,
-    AccountState,
     AtLeast,
     Bounded,
     Currency,
@@ -31,13 +37,13 @@ from bankd.types import (
     ReadMode,
     Stale,
     TimeNs,
-    TransferStatus,
     TxId,
 )
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.page_token import split_suffix
 from bankd.wire.protobuf import known, parse, to_value
-from bankd.wire.snapshot_codec import (
+from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_hold, decode_outcome, decode_row
+from bankd.wire.snapshots.calls import (
     decode_snapshot_part,
     decode_snapshot_taken,
     encode_snapshot_read,
@@ -53,7 +59,7 @@ from bankd.wire.status_codec import (
     encode_change,
     encode_upgrade,
 )
-from bankd.wire.transactions import decode_reason
+from bankd.wire.transactions import decode_reason, decode_use
 
 __all__ = [
     "decode_cluster_version",
@@ -61,11 +67,14 @@ __all__ = [
     "decode_digest",
     "decode_get_account",
     "decode_get_balance",
+    "decode_get_hold",
     "decode_get_transaction",
     "decode_get_transfer_status",
     "decode_list_accounts",
     "decode_list_changes",
+    "decode_list_closed_periods",
     "decode_list_currencies",
+    "decode_list_holds",
     "decode_list_transfers",
     "decode_members",
     "decode_membership_report",
@@ -80,11 +89,14 @@ __all__ = [
     "encode_digest",
     "encode_get_account",
     "encode_get_balance",
+    "encode_get_hold",
     "encode_get_transaction",
     "encode_get_transfer_status",
     "encode_list_accounts",
     "encode_list_changes",
+    "encode_list_closed_periods",
     "encode_list_currencies",
+    "encode_list_holds",
     "encode_list_transfers",
     "encode_members",
     "encode_node_status",
@@ -104,25 +116,7 @@ decode_transfer_leadership = decode_leadership_moved
 
 ReadChange = tuple[str, AccountRecord | TransferRecord, int | None]  # with its position, and the balance after it
 
-_STATUSES: Final[Mapping[int, TransferStatus]] = {
-    int(status): status for status in TransferStatus if status is not TransferStatus.UNKNOWN
-}
-_ROW_OUTCOMES: Final = bytes([*_STATUSES, ROW_MALFORMED, ROW_ID_CONFLICT])
-_STATES: Final[Mapping[str, AccountState]] = {"": AccountState.OPEN} | {state.value: state for state in AccountState}
-_COLUMNS: Final = {  # this is faster than asking a field for its name
-    field: field.name
-    for message in (ledger_pb2.Transfer, bank_pb2.GetTransferStatusResponse)
-    for field in message.DESCRIPTOR.fields
-    if field.name in STORED
-}
-_LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
-
-
-def _currency(message: Any) -> Currency:
-    """Read the fields `currency` and `exponent`. They do not tell whether a currency with a code is the default one."""
-    if not message.currency:
-        return DEFAULT_CURRENCY
-    return Currency(message.currency, message.exponent if message.HasField("exponent") else DEFAULT_CURRENCY.exponent)
+_ROW_OUTCOMES: Final = bytes([*STATUSES, ROW_MALFORMED, ROW_ID_CONFLICT])
 
 
 # Writes
@@ -176,15 +170,26 @@ def _details(response: ledger_pb2.SubmitTransfersResponse, outcomes: bytes) -> d
     return {detail.row: _detail(detail, outcomes[detail.row]) for detail in response.details}
 
 
-def _detail(detail: ledger_pb2.TransferDetail, outcome: int) -> RowDetail:
+def _detail(detail: ledger_pb2.TransferDetail | bank_pb2.TransferResponse, outcome: int) -> RowDetail:
     return RowDetail(
         index=LogIndex(detail.index),
         time_ns=TimeNs(detail.time_ns),
         available=detail.available if detail.HasField("available") else None,
-        differs=tuple(detail.differs),
+        differs=tuple(getattr(detail, "differs", ())),
         missing=tuple(map(AccountId, detail.missing)),
         repeated=detail.repeated,
-        reason=decode_reason(outcome, detail.reason) if detail.reason and outcome in _STATUSES else None,
+        reason=decode_reason(outcome, detail.reason) if detail.reason and outcome in STATUSES else None,
+        exceeded=decode_use(detail.exceeded) if detail.HasField("exceeded") else None,
+    )
+
+
+def decode_transfer(body: bytes) -> TransfersDone:
+    """The outcome of a single Transfer call, as that of a batch with one row."""
+    one = parse(bank_pb2.TransferResponse, body)
+    status = known(STATUSES, one.status, "transfer status")
+    currencies = (decode_currency(one),) if one.currency else ()
+    return TransfersDone(
+        LogIndex(one.index), TimeNs(one.time_ns), bytes([status]), {0: _detail(one, status)}, currencies
     )
 
 
@@ -229,11 +234,12 @@ def encode_get_balance(account: str, mode: ReadMode) -> bytes:
     ).SerializeToString()
 
 
-def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, Currency]:
+def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, BalanceFound]:
     response = parse(bank_pb2.GetBalanceResponse, body)
     if not response.HasField("balance"):
         raise ProtocolError("an answer without a balance")
-    return response.balance, LogIndex(response.index), response.age_ms, _currency(response)
+    found = BalanceFound(response.balance, decode_currency(response), response.held, response.incoming, response.floor)
+    return found.balance, LogIndex(response.index), response.age_ms, found
 
 
 def encode_get_transfer_status(tx_id: str, mode: ReadMode) -> bytes:
@@ -247,7 +253,7 @@ def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord,
     response = parse(bank_pb2.GetTransferStatusResponse, body)
     source: bank_pb2.AccountId = getattr(response, "from")  # the field's name is a keyword
     reversals = tuple(map(TxId, response.reversals))
-    record = _record(response, tx_id, source.id, response.to.id, reversed=response.reversed, reversals=reversals)
+    record = decode_outcome(response, tx_id, source.id, response.to.id, reversed=response.reversed, reversals=reversals)
     return record, LogIndex(response.read_index), response.age_ms
 
 
@@ -258,9 +264,45 @@ def encode_get_transaction(tx_id: str, mode: ReadMode) -> bytes:
 def decode_get_transaction(body: bytes) -> tuple[tuple[TransferRecord, ...], LogIndex, int]:
     response = parse(ledger_pb2.GetTransactionResponse, body)
     rows = response.rows
-    if not rows or len(rows) != rows[0].legs + 1:
+    if not rows or not min(rows[0].legs, 1) < len(rows) <= rows[0].legs + 1:  # A tenant gets only its own legs.
         raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
-    return tuple(map(_transfer, rows)), LogIndex(response.index), response.age_ms
+    return tuple(map(decode_row, rows)), LogIndex(response.index), response.age_ms
+
+
+def encode_get_hold(hold_id: str, mode: ReadMode) -> bytes:
+    return ledger_pb2.GetHoldRequest(hold=hold_id, read=encode_read_mode(mode)).SerializeToString()
+
+
+def decode_get_hold(body: bytes) -> tuple[HoldFound, LogIndex, int]:
+    response = parse(ledger_pb2.GetHoldResponse, body)
+    found = HoldFound(decode_hold(response.hold), tuple(map(decode_row, response.rows)))
+    return found, LogIndex(response.index), response.age_ms
+
+
+def encode_list_holds(account: str | None, after: str, limit: int, mode: ReadMode) -> bytes:
+    return ledger_pb2.ListHoldsRequest(
+        account=None if account is None else bank_pb2.AccountId(id=account),
+        after=after,
+        limit=limit,
+        read=encode_read_mode(mode),
+    ).SerializeToString()
+
+
+def decode_list_holds(body: bytes) -> tuple[HoldsPage, LogIndex, int]:
+    response = parse(ledger_pb2.ListHoldsResponse, body)
+    page = HoldsPage(tuple(map(decode_hold, response.holds)), response.next_after)
+    return page, LogIndex(response.index), response.age_ms
+
+
+def encode_list_closed_periods(mode: ReadMode) -> bytes:
+    return ledger_pb2.ListClosedPeriodsRequest(read=encode_read_mode(mode)).SerializeToString()
+
+
+def decode_list_closed_periods(body: bytes) -> list[Closing]:
+    closings = [to_value(Closing, one) for one in parse(ledger_pb2.ListClosedPeriodsResponse, body).periods]
+    if not all(is_day(closing.last_day) for closing in closings):
+        raise ProtocolError("a closed period has no valid day")
+    return closings
 
 
 def encode_list_currencies(mode: ReadMode) -> bytes:
@@ -272,19 +314,30 @@ def decode_list_currencies(body: bytes) -> tuple[tuple[Currency, ...], LogIndex,
     return tuple([to_value(Currency, one) for one in response.currencies]), LogIndex(response.index), response.age_ms
 
 
-def encode_sum_balances(prefix: str, labels: str, system: bool, mode: ReadMode) -> bytes:
+def encode_sum_balances(
+    prefix: str, labels: str, system: bool, mode: ReadMode, at_index: int = 0, at_ns: int = 0
+) -> bytes:
     return ledger_pb2.SumBalancesRequest(
-        prefix=prefix, labels=unpack_labels(labels), system=system, read=encode_read_mode(mode)
+        prefix=prefix,
+        labels=unpack_labels(labels),
+        system=system,
+        read=encode_read_mode(mode),
+        at_index=at_index,
+        at_ns=at_ns,
     ).SerializeToString(deterministic=True)
 
 
 def decode_sum_balances(body: bytes) -> SumsFound:
     response = parse(ledger_pb2.SumBalancesResponse, body)
     try:
-        sums = [BalanceSum(to_value(Currency, one.currency), int(one.balance), one.accounts) for one in response.sums]
+        return SumsFound(tuple(map(_sum, response.sums)), LogIndex(response.index), response.provisional)
     except ValueError:
         raise ProtocolError("a sum that is not a number") from None
-    return SumsFound(tuple(sums), LogIndex(response.index))
+
+
+def _sum(one: ledger_pb2.BalanceSum) -> BalanceSum:
+    currency, positive = to_value(Currency, one.currency), int(one.positive) if one.positive else None
+    return BalanceSum(currency, int(one.balance), one.accounts, int(one.held or 0), int(one.incoming or 0), positive)
 
 
 def encode_get_account(account: str, mode: ReadMode) -> bytes:
@@ -297,11 +350,18 @@ def decode_get_account(body: bytes) -> tuple[AccountRecord, LogIndex, int]:
     response = parse(ledger_pb2.GetAccountResponse, body)
     if not response.HasField("account"):
         raise ProtocolError("an answer without an account")
-    return _account(response.account), LogIndex(response.index), response.age_ms
+    return decode_account(response.account), LogIndex(response.index), response.age_ms
 
 
 def encode_list_accounts(
-    after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0, prefix: str = "", labels: str = ""
+    after: str,
+    limit: int,
+    system: bool,
+    mode: ReadMode,
+    at_index: int = 0,
+    prefix: str = "",
+    labels: str = "",
+    at_ns: int = 0,
 ) -> bytes:
     return ledger_pb2.ListAccountsRequest(
         after=after,
@@ -311,12 +371,14 @@ def encode_list_accounts(
         at_index=at_index,
         prefix=prefix,
         labels=unpack_labels(labels),
+        at_ns=at_ns,
     ).SerializeToString(deterministic=True)
 
 
 def decode_list_accounts(body: bytes) -> tuple[AccountsPage, LogIndex, int]:
     response = parse(ledger_pb2.ListAccountsResponse, body)
-    page = AccountsPage(tuple(map(_account, response.accounts)), response.more, response.next_after)
+    records = tuple(map(decode_account, response.accounts))
+    page = AccountsPage(records, response.more, response.next_after, response.holds_index, None, response.provisional)
     return page, LogIndex(response.index), response.age_ms
 
 
@@ -333,6 +395,7 @@ def encode_list_transfers(query: ListTransfers, page_token: str, mode: ReadMode)
         reference=query.reference,
         value_date_min=query.value_date_min,
         value_date_max=query.value_date_max,
+        caller=query.caller,
         newest_first=query.newest_first,
         limit=query.limit,
         page_token=page_token,
@@ -346,7 +409,7 @@ def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, in
     """The page, without its `next`, and the token for the next one."""
     response = parse(ledger_pb2.ListTransfersResponse, body)
     page = TransfersPage(
-        records=tuple(map(_transfer, response.transfers)),
+        records=tuple(map(decode_row, response.transfers)),
         next=None,
         balances=tuple(one.balance for one in response.transfers if one.HasField("balance")),
         balance=response.balance if response.HasField("balance") else None,
@@ -381,66 +444,11 @@ def decode_list_changes(body: bytes) -> tuple[list[ReadChange], str, bool, LogIn
 
 def _change(change: ledger_pb2.Change) -> ReadChange:
     if change.HasField("opened"):
-        return change.position, _account(change.opened), None
+        return change.position, decode_account(change.opened), None
     if not change.HasField("transfer"):
         raise ProtocolError("a change of an unknown kind: this program is older than the node")
     transfer = change.transfer
-    return change.position, _transfer(transfer), transfer.balance if transfer.HasField("balance") else None
-
-
-def _transfer(transfer: ledger_pb2.Transfer) -> TransferRecord:
-    return _record(transfer, transfer.client_tx_id, transfer.source, transfer.target, reversed=transfer.reversed)
-
-
-def _record(
-    transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse, tx_id: str, source: str, target: str, **own: Any
-) -> TransferRecord:
-    """Read the fields that both messages have in common. The caller reads the others."""
-    return TransferRecord(
-        tx_id=TxId(tx_id),
-        source=AccountId(source),
-        target=AccountId(target),
-        amount=transfer.amount,
-        status=known(_STATUSES, transfer.status, "transfer status"),
-        index=LogIndex(transfer.index),
-        time_ns=TimeNs(transfer.time_ns),
-        available=transfer.available if transfer.HasField("available") else None,
-        optional=_values(transfer),
-        missing=tuple(map(AccountId, transfer.missing)),
-        reason=decode_reason(transfer.status, transfer.reason),
-        currency=_currency(transfer),
-        **own,
-    )
-
-
-def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) -> Values:
-    """Return the optional values of a row. Their fields have the names of the columns."""
-    values = {name: value for field, value in transfer.ListFields() if (name := _COLUMNS.get(field))}
-    if not values:
-        return NO_VALUES
-    if values.get("kind") == "currency":
-        values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
-    else:  # there it describes the row's amounts, and is not a value that was sent
-        values.pop("exponent", None)
-    for name in _LABELS.intersection(values):
-        values[name] = pack_labels(values[name])
-    return values
-
-
-def _account(account: ledger_pb2.Account) -> AccountRecord:
-    return AccountRecord(
-        account=AccountId(account.account.id),
-        balance=account.balance,
-        initial_balance=account.initial_balance,
-        created_index=LogIndex(account.created_index),
-        created_ns=TimeNs(account.created_ns),
-        currency=_currency(account),
-        floor=account.floor,
-        ceiling=account.ceiling if account.HasField("ceiling") else NO_CEILING,
-        state=known(_STATES, account.state, "state of an account"),
-        labels=pack_labels(account.labels) if account.labels else "",
-        updated_index=LogIndex(account.updated_index),
-    )
+    return change.position, decode_row(transfer), transfer.balance if transfer.HasField("balance") else None
 
 
 # What operators ask

@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from typing import Any, Final, NamedTuple
 
 from bankd.core.columns import STORED
+from bankd.core.days import is_day
 from bankd.core.labels import PAIR_END
 from bankd.core.ledger.commands import (
     CreateAccount,
@@ -22,28 +23,37 @@ from bankd.core.ledger.commands import (
 from bankd.core.ledger.excerpt import (
     ACCOUNT_KEY,
     CURRENCIES_KEY,
+    FIRST_DRY_HOLD,
+    HOLD_KEY,
     LEG_WEIGHT,
     REQUEST_KEY,
     ROW_KEY,
     AccountCopy,
     Excerpt,
+    HoldCopy,
     Names,
     Opening,
     RecordedRow,
+    Totals,
     Write,
     weight,
 )
 from bankd.core.ledger.queries import DryRun, DryRunDone
-from bankd.core.ledger.state.blocks import RequestAnswer
+from bankd.core.ledger.state.blocks import OpenHold, RequestAnswer, Usage
 from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, make_bounds
+from bankd.core.velocity import are_limits, is_use, pack_limits, unpack_limits
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import dry_run_pb2 as pb
 from bankd.pb.bank_pb2 import ReadOptions
 from bankd.types import (
+    BALANCE_MAX,
+    BALANCE_MIN,
     BATCH_TRANSFERS_MAX,
     CURRENCIES_MAX,
     DRY_RUN_CALLS_MAX,
     DRY_RUN_KEYS_MAX,
+    HOLD_PARTS_MAX,
+    HOLDS_MAX,
     LABELS_MAX,
     AccountId,
     AccountState,
@@ -64,9 +74,12 @@ METHODS: Final[Mapping[type[Write], Method]] = {
     SubmitTransfers: Method.SUBMIT_TRANSFERS,
     SubmitTransactions: Method.SUBMIT_TRANSACTIONS,
 }
-VALUE_BYTES_MAX: Final = 4096  # of a carried account, row or request; the longest row takes 2.5 KiB
+VALUE_BYTES_MAX: Final = 4096  # of a carried account, row, hold or request; the longest row takes 2.5 KiB
 
 _CURRENCY_BYTES_MAX: Final = 32  # of one in a carried value
+_COUNT_MAX: Final = 2**61  # of payments and of holds in a run. No run gets so far, and 64 bits leave room for more
+_USED_FIGURES: Final = len(Usage._fields) - 1
+_HOLD_FIELDS: Final = tuple(name for name in OpenHold._fields if name not in ("hold_id", "source", "target"))
 _NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
 _TEXT_COLUMNS: Final = frozenset(STORED) - _NUMBER_COLUMNS
 _STATES: Final = {state.value: state for state in AccountState}
@@ -153,7 +166,7 @@ def decode_dry_response(body: bytes, methods: Sequence[Method]) -> DryResponse:
 
 def _carried_values(kept: Excerpt) -> Iterator[tuple[str, bytes]]:
     if kept.currencies:
-        yield CURRENCIES_KEY, pb.Currencies(currencies=map(currency_message, kept.currencies)).SerializeToString()
+        yield CURRENCIES_KEY, _encode_currencies(kept.currencies, kept.totals)
     for account, record in kept.accounts.items():
         yield ACCOUNT_KEY + account, _encode_account(record)
     for tx_id, row in kept.rows.items():
@@ -161,11 +174,13 @@ def _carried_values(kept: Excerpt) -> Iterator[tuple[str, bytes]]:
     for request_id, (account_id, balance, answer, index) in kept.requests.items():
         opening = pb.Opening(account=account_id, initial_balance=balance, answer=answer, index=index)
         yield REQUEST_KEY + request_id, opening.SerializeToString()
+    for hold_id, hold in kept.holds.items():
+        yield HOLD_KEY + hold_id, b"" if hold is None else _encode_hold(*hold)
 
 
 def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
     """Raises ProtocolError: a value is not one that a node has written."""
-    currencies = _decode_currencies(values[CURRENCIES_KEY]) if CURRENCIES_KEY in values else ()
+    currencies, totals = _decode_currencies(values[CURRENCIES_KEY]) if CURRENCIES_KEY in values else ((), Totals())
     codes = {"", *[currency.code for currency in currencies]}
     names = Names.of_keys(values)
 
@@ -179,24 +194,47 @@ def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
         {id_: _decode_account(one, codes) for id_, one in parsed(pb.Account, ACCOUNT_KEY, names.accounts)},
         {id_: _decode_row(id_, one) for id_, one in parsed(pb.Row, ROW_KEY, names.rows)},
         {id_: _decode_opening(one) for id_, one in parsed(pb.Opening, REQUEST_KEY, names.requests)},
+        {id_: _decode_hold(id_, one) for id_, one in parsed(pb.Hold, HOLD_KEY, names.holds)},
+        totals,
     )
 
 
-def _decode_currencies(value: bytes) -> tuple[Currency, ...]:
+def _encode_currencies(currencies: Iterable[Currency], totals: Totals) -> bytes:
+    return pb.Currencies(
+        currencies=map(currency_message, currencies),
+        time_ns=totals.time_ns,
+        holds_placed=totals.next_hold - FIRST_DRY_HOLD,
+        open_holds=totals.open_holds,
+        callers_holds=totals.of_callers,
+        last_closed_day=totals.last_closed_day,
+    ).SerializeToString()
+
+
+def _decode_currencies(value: bytes) -> tuple[tuple[Currency, ...], Totals]:
     _require(len(value) <= _CURRENCY_BYTES_MAX * CURRENCIES_MAX)
-    messages = parse(pb.Currencies, value).currencies
-    _require(0 < len(messages) <= CURRENCIES_MAX)
-    default, *others = currencies = tuple([to_value(Currency, one) for one in messages])
+    message = parse(pb.Currencies, value)
+    _require(0 < len(message.currencies) <= CURRENCIES_MAX)
+    default, *others = currencies = tuple([to_value(Currency, one) for one in message.currencies])
     _require(default.is_default and all(one.code and not one.is_default for one in others))
     _require(len({one.code for one in currencies}) == len(currencies))
-    return currencies
+    _require(
+        message.holds_placed <= _COUNT_MAX and max(0, message.open_holds, *message.callers_holds.values()) <= HOLDS_MAX
+    )
+    next_hold, day = FIRST_DRY_HOLD + message.holds_placed, message.last_closed_day
+    _require(not day or is_day(day))
+    return currencies, Totals(message.time_ns, next_hold, message.open_holds, dict(message.callers_holds), day)
 
 
 def _encode_account(account: AccountCopy) -> bytes:
     message = pb.Account()  # with keywords it takes twice as long
-    message.balance, message.currency, bounds, message.labels = account
+    message.balance, message.currency, bounds, message.labels, held, incoming, usages = account
     if bounds is not DEFAULT_BOUNDS:
         message.floor, message.ceiling, message.state = bounds.floor, bounds.ceiling, bounds.state
+    if held or incoming:
+        message.held, message.incoming = held, incoming
+    if usages:
+        message.limits = pack_limits([usage.limit for usage in usages])
+        message.used.extend([figure for usage in usages for figure in usage[1:]])
     return message.SerializeToString()
 
 
@@ -206,7 +244,33 @@ def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
     bounds = DEFAULT_BOUNDS
     if message.state:
         bounds = make_bounds(message.floor, message.ceiling, known(_STATES, message.state, "carried state"))
-    return message.balance, message.currency, bounds, message.labels
+    balance, held, incoming = message.balance, message.held, message.incoming
+    _require(0 <= held <= balance - BALANCE_MIN and 0 <= incoming <= BALANCE_MAX - balance)  # so captures fit (K28)
+    usages = _decode_usages(message.limits, list(message.used)) if message.limits else ()
+    return balance, message.currency, bounds, message.labels, held, incoming, usages
+
+
+def _decode_usages(packed: str, used: Sequence[int]) -> tuple[Usage, ...]:
+    _require(are_limits(packed) and len(used) == _USED_FIGURES * len(unpack_limits(packed)))
+    columns = [used[place::_USED_FIGURES] for place in range(_USED_FIGURES)]
+    usages = tuple(map(Usage, unpack_limits(packed), *columns))
+    _require(all(usage.amount <= BALANCE_MAX and usage.payments <= _COUNT_MAX for usage in usages))
+    return usages
+
+
+def _encode_hold(source: AccountId, target: AccountId, hold: OpenHold) -> bytes:
+    fields = {name: getattr(hold, name) for name in _HOLD_FIELDS}
+    return pb.Hold(source=source, target=target, **fields).SerializeToString()
+
+
+def _decode_hold(hold_id: TxId, message: pb.Hold) -> HoldCopy | None:
+    """Whether its accounts count it is left to the partial ledger, which has them."""
+    if not message.held:
+        return None
+    hold = OpenHold(hold_id, source=0, target=0, **{name: getattr(message, name) for name in _HOLD_FIELDS})
+    _require(hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount)
+    _require(hold.parts <= HOLD_PARTS_MAX and "\0" not in hold.caller and message.source != message.target)
+    return AccountId(message.source), AccountId(message.target), hold
 
 
 def _encode_row(row: RecordedRow) -> bytes:
@@ -234,6 +298,7 @@ def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
     _require(_TEXT_COLUMNS.issuperset(texts) and _NUMBER_COLUMNS.issuperset(numbers))
     _require(0 <= message.reversed <= message.amount)
     _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
+    _require("exceeded" not in values or is_use(values["exceeded"]))  # an answer repeats it
     reason = known(_REASONS, message.reason, "carried reason")
     record = TransferRecord(
         tx_id,

@@ -38,6 +38,7 @@ _BALANCE_OF: Final = b"%b%%c%b%%c%%b%b" % (
 )
 _BALANCE: Final = varint_tag(GetBalanceResponse.BALANCE_FIELD_NUMBER)
 _READ_INDEX: Final = varint_tag(GetBalanceResponse.INDEX_FIELD_NUMBER)
+_AVAILABLE: Final = varint_tag(GetBalanceResponse.AVAILABLE_FIELD_NUMBER)
 
 
 def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int) -> bytes:
@@ -64,14 +65,15 @@ def encode_latest_balance(account: str) -> bytes:
 
 
 def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
-    """Return the balance, and the log index that it reflects."""
+    """Return a balance that is all available, and the log index that it reflects."""
     if not body.startswith(_BALANCE):
         return None
     balance, end = _read_varint(body, 1)
     if not end or body[end : end + 1] != _READ_INDEX:
         return None
+    all_available = _AVAILABLE + body[1:end]
     index, end = _read_varint(body, end + 1)
-    return (balance, index) if end == len(body) else None
+    return (balance, index) if end and body[end:] in (all_available, b"") else None  # an older node does not say
 
 
 def _read_varint(body: bytes, start: int) -> tuple[int, int]:

@@ -13,7 +13,14 @@ from typing import Final
 
 import attrs
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import (
+    CLUSTER_VERSION_FIRST,
+    HOLDS_SINCE,
+    MEMOS_SINCE,
+    PERIODS_SINCE,
+    REVERSALS_SINCE,
+    TRANSACTIONS_SINCE,
+)
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
@@ -60,6 +67,9 @@ class Feature(IntFlag):
     HISTORY = 16  # the calls ListTransfers and ListChanges
     CLOCK = 32  # the messages with which nodes compare their wall clocks
     TRANSACTIONS = 64  # the calls and fields for transactions, currencies, settings of accounts, and kinds of rows
+    HOLDS = 128  # the calls, legs and fields for holds and velocity limits
+    REPORTS = 256  # balances at a time, the rows of one caller, and rows as columns
+    PERIODS = 512  # the leg, the call and the kind of row for closed periods
 
 
 NO_FEATURES: Final = Feature(0)
@@ -69,6 +79,8 @@ COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
     MEMOS_SINCE: Feature.MEMO,
     REVERSALS_SINCE: Feature.REVERSAL,
     TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
+    HOLDS_SINCE: Feature.HOLDS,
+    PERIODS_SINCE: Feature.PERIODS,
 }
 
 
@@ -77,6 +89,7 @@ def features_of(version_max: int) -> int:
     if version_max < MEMOS_SINCE:
         return 0
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
+    features |= Feature.REPORTS if version_max >= PERIODS_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)
 
 

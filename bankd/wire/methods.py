@@ -27,6 +27,7 @@ class Method(IntEnum):
     DRY_RUN = 14
 
     # bankd.cluster.v1.ClusterService
+    READ_BLOCKS = 15
     GET_NODE_STATUS = 16
     GET_DIGEST = 17
     TRANSFER_LEADERSHIP = 18
@@ -35,6 +36,11 @@ class Method(IntEnum):
     GET_MEMBERS = 21
     CHANGE_MEMBERS = 22
     UPGRADE_CLUSTER = 23
+
+    # bank.v1.LedgerService, continued
+    GET_HOLD = 24
+    LIST_HOLDS = 25
+    LIST_CLOSED_PERIODS = 26
 
     # between nodes
     RAFT = 32

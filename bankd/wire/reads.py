@@ -11,13 +11,17 @@ from bankd.core.labels import pack_labels
 from bankd.core.ledger.queries import (
     GetAccount,
     GetBalance,
+    GetHold,
     GetTransaction,
     GetTransfer,
     ListAccounts,
     ListChanges,
+    ListClosedPeriods,
     ListCurrencies,
+    ListHolds,
     ListTransfers,
     Query,
+    ReadBlocks,
     SumBalances,
 )
 from bankd.core.ledger.validation import (
@@ -28,7 +32,7 @@ from bankd.core.ledger.validation import (
     validate_value,
 )
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import (
     ID_BYTES_MAX,
     LINEARIZABLE,
@@ -108,24 +112,25 @@ def _list_accounts(body: bytes) -> Read | Refusal:
     if request.after and (refusal := validate_account_id(request.after, system_allowed=True)):
         return refusal
     labels = pack_labels(request.labels)
-    if (refusal := _refuse_selection(request.prefix, labels)) is not None:
-        return refusal
-    mode = decode_read_mode(request.read)
-    if request.at_index and not isinstance(mode, Linearizable):  # any node that has applied as much has the same page
-        mode = AtLeast(LogIndex(request.at_index))
-    return Read(ListAccounts(request.after, limit, request.system, request.at_index, request.prefix, labels), mode)
+    query = ListAccounts(request.after, limit, request.system, request.at_index, request.prefix, labels, request.at_ns)
+    refusal = _refuse_selection(query.prefix, labels) or validate_time("at_ns", query.at_ns)
+    return refusal or Read(query, _mode_of_balances(query, request.read))
 
 
 def _sum_balances(body: bytes) -> Read | Refusal:
     request = parse(ledger_pb2.SumBalancesRequest, body)
-    query, mode = (
-        SumBalances(request.prefix, pack_labels(request.labels), request.system),
-        decode_read_mode(request.read),
-    )
-    # A sum takes a while, so the age of the state when it is answered says too little about the sum.
-    return _refuse_selection(query.prefix, query.labels) or Read(
-        query, LINEARIZABLE if isinstance(mode, Bounded) else mode
-    )
+    query = SumBalances(request.prefix, pack_labels(request.labels), request.system, request.at_index, request.at_ns)
+    refusal = _refuse_selection(query.prefix, query.labels) or validate_time("at_ns", query.at_ns)
+    return refusal or Read(query, _mode_of_balances(query, request.read))
+
+
+def _mode_of_balances(query: ListAccounts | SumBalances, options: bank_pb2.ReadOptions) -> ReadMode:
+    mode = decode_read_mode(options)
+    if query.at_index and not isinstance(mode, Linearizable):  # any node that has applied as much has the same answer
+        return AtLeast(LogIndex(query.at_index))
+    # These take a while, so the age of the state when they are answered says too little about them.
+    is_slow = query.at_ns or isinstance(query, SumBalances)
+    return LINEARIZABLE if is_slow and isinstance(mode, Bounded) else mode
 
 
 def _refuse_selection(prefix: str, labels: str) -> Refusal | None:
@@ -140,18 +145,42 @@ def _list_currencies(body: bytes) -> Read:
     return Read(ListCurrencies(), decode_read_mode(parse(ledger_pb2.ListCurrenciesRequest, body).read))
 
 
+def _list_closed_periods(body: bytes) -> Read:
+    return Read(ListClosedPeriods(), decode_read_mode(parse(ledger_pb2.ListClosedPeriodsRequest, body).read))
+
+
 def _get_transaction(body: bytes) -> Read | Refusal:
     request = parse(ledger_pb2.GetTransactionRequest, body)
     tx_id = TxId(request.tx_id)
     return validate_tx_id(tx_id) or Read(GetTransaction(tx_id), decode_read_mode(request.read))
 
 
+def _get_hold(body: bytes) -> Read | Refusal:
+    request = parse(ledger_pb2.GetHoldRequest, body)
+    if not request.hold:
+        return Refusal(Code.INVALID_ARGUMENT, "HOLD_INVALID", "hold is missing: it is the id of the leg that placed it")
+    refusal = validate_value(STORED["hold"], request.hold)
+    return refusal or Read(GetHold(TxId(request.hold)), decode_read_mode(request.read))
+
+
+def _list_holds(body: bytes) -> Read | Refusal:
+    request = parse(ledger_pb2.ListHoldsRequest, body)
+    account = AccountId(request.account.id) if request.HasField("account") else None
+    limit = request.limit or PAGE_TRANSFERS_DEFAULT
+    refusal = _refuse_history(account, limit, "holds") or validate_value(STORED["hold"], request.after)
+    return refusal or Read(ListHolds(account, request.after, limit), decode_read_mode(request.read))
+
+
 def _decode_kinds(names: Iterable[str]) -> tuple[LegKind, ...] | Refusal:
     kinds = sorted(set(names))
     if unknown := [name for name in kinds if name not in tuple(LegKind)]:
-        message = f"no row has the kind {unknown[0][:40]!r}; the kinds are {', '.join(LegKind)}"
-        return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
+        return kind_unknown(unknown[0], LegKind)
     return tuple(map(LegKind, kinds))
+
+
+def kind_unknown(name: str, known: Iterable[LegKind]) -> Refusal:
+    message = f"no row has the kind {name[:40]!r}; the kinds are {', '.join(known)}"
+    return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
 
 
 def _list_transfers(body: bytes) -> Read | Refusal:
@@ -172,6 +201,7 @@ def _list_transfers(body: bytes) -> Read | Refusal:
         return kinds
     exact = (
         ("reference", request.reference),
+        ("caller", request.caller),
         ("value_date", request.value_date_min),
         ("value_date", request.value_date_max),
     )
@@ -191,6 +221,7 @@ def _list_transfers(body: bytes) -> Read | Refusal:
         reference=request.reference,
         value_date_min=request.value_date_min,
         value_date_max=request.value_date_max,
+        caller=request.caller,
     )
     token = join_suffix(request.page_token, request.page_token_suffix)
     if not token:
@@ -232,6 +263,11 @@ def _list_changes(body: bytes) -> Read | Refusal:
     return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
 
 
+def _read_blocks(body: bytes) -> Read:
+    request = parse(cluster_pb2.ReadBlocksRequest, body)
+    return Read(ReadBlocks(request.of_accounts, request.first), decode_read_mode(request.read))
+
+
 READERS: Final[Mapping[int, Callable[[bytes], Read | Refusal]]] = {
     Method.GET_BALANCE: partial(_read_account, bank_pb2.GetBalanceRequest, GetBalance),
     Method.GET_TRANSFER_STATUS: _get_transfer_status,
@@ -242,4 +278,8 @@ READERS: Final[Mapping[int, Callable[[bytes], Read | Refusal]]] = {
     Method.GET_TRANSACTION: _get_transaction,
     Method.LIST_CURRENCIES: _list_currencies,
     Method.SUM_BALANCES: _sum_balances,
+    Method.GET_HOLD: _get_hold,
+    Method.LIST_HOLDS: _list_holds,
+    Method.READ_BLOCKS: _read_blocks,
+    Method.LIST_CLOSED_PERIODS: _list_closed_periods,
 }

@@ -22,6 +22,7 @@ _ERROR_BY_REASON: Final[Mapping[str, type[BankError]]] = {
     "LIMIT_EXCEEDED": errors.LimitExceeded,
     "INVALID_REVERSAL": errors.InvalidReversal,
     "NOT_A_TRANSFER": errors.NotATransfer,
+    "HOLD_NOT_FOUND": errors.HoldNotFound,
     "SNAPSHOT_NOT_FOUND": errors.SnapshotNotFound,
 }
 # The further reasons that the ledger records. With another code the same word is no such refusal: CreateAccount has an
@@ -39,6 +40,13 @@ _RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
     "UNKNOWN_CURRENCY": errors.UnknownCurrency,
     "CURRENCY_EXISTS": errors.CurrencyExists,
     "TOO_MANY_CURRENCIES": errors.TooManyCurrencies,
+    "HOLD_NOT_OPEN": errors.HoldNotOpen,
+    "HOLD_EXCEEDED": errors.HoldExceeded,
+    "TOO_MANY_HOLDS": errors.TooManyHolds,
+    "TOO_MANY_HOLD_PARTS": errors.TooManyHoldParts,
+    "VELOCITY_EXCEEDED": errors.VelocityExceeded,
+    "PERIOD_CLOSED": errors.PeriodClosed,
+    "PERIOD_NOT_OVER": errors.PeriodNotOver,
 }
 _ERROR_BY_CODE: Final[Mapping[Code, type[BankError]]] = {
     Code.INVALID_ARGUMENT: errors.InvalidArgument,

@@ -20,12 +20,21 @@ from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.core.ledger import excerpt
 from bankd.core.ledger.commands import Command, Unreadable
 from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
+from bankd.core.ledger.queries import ListChanges, ListTransfers
 from bankd.core.ledger.validation import (
     validate_create_account,
     validate_row_count,
     validate_transfers,
 )
-from bankd.core.versions import NEWEST_VERSIONS, TRANSACTIONS_SINCE, Versions
+from bankd.core.versions import (
+    CLUSTER_VERSION_NEWEST,
+    HOLDS_SINCE,
+    NEWEST_VERSIONS,
+    PERIODS_SINCE,
+    TRANSACTIONS_SINCE,
+    Versions,
+    known_kinds,
+)
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import cluster_pb2, dry_run_pb2, entry_pb2
 from bankd.status import Newcomer
@@ -37,6 +46,7 @@ from bankd.types import (
     LINEARIZABLE,
     AtLeast,
     Bounded,
+    LegKind,
     Linearizable,
     LogIndex,
     NodeId,
@@ -49,7 +59,7 @@ from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import Parsable, is_address, parse
-from bankd.wire.reads import READERS, Read, decode_read_mode
+from bankd.wire.reads import READERS, Read, decode_read_mode, kind_unknown
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
 from bankd.wire.transactions import count_legs, decode_transactions
 
@@ -58,8 +68,8 @@ from bankd.wire.transactions import count_legs, decode_transactions
 # take 0.1 s for a million empty rows.
 _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
-# The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 50 other ones.
-_LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 50) * BATCH_LEGS_MAX
+# The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 100 others.
+_LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 100) * BATCH_LEGS_MAX
 _DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the values that a dry run carries
 
 
@@ -149,7 +159,8 @@ def decode_request(
             write = read_write(versions, body)
             return _with_origin(write, body, origin, versions) if origin and isinstance(write, Write) else write
         if (read := _READERS.get(method)) is not None:
-            return read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
+            request = read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
+            return request if versions.newest >= CLUSTER_VERSION_NEWEST else _as_older(method, request, versions.newest)
         if method == Method.DRY_RUN and versions.newest >= TRANSACTIONS_SINCE:
             return _dry_run(versions, body)
         return _method_unknown(method)
@@ -162,6 +173,17 @@ def _with_origin(write: Write, body: bytes, origin: bytes, versions: Versions) -
         return write
     command = commands.with_origin(write.command, parse(entry_pb2.Origin, origin))
     return Write(write.method, command, wrap_command(write.method, body, origin))
+
+
+def _as_older(method: int, request: Request | Refusal, version_max: int) -> Request | Refusal:
+    """Return what a program that reads cluster versions up to this one makes of a read."""
+    since = {Method.GET_HOLD: HOLDS_SINCE, Method.LIST_HOLDS: HOLDS_SINCE, Method.LIST_CLOSED_PERIODS: PERIODS_SINCE}
+    if since.get(Method(method), version_max) > version_max:
+        return _method_unknown(method)
+    query, known = request.query if isinstance(request, Read) else None, known_kinds(LegKind, version_max)
+    if isinstance(query, ListTransfers | ListChanges) and (later := set(query.kinds).difference(known)):
+        return kind_unknown(min(later).value, known)
+    return request
 
 
 def _method_unknown(method: int) -> Refusal:
@@ -223,14 +245,18 @@ def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
 def _submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
     if versions.newest < TRANSACTIONS_SINCE:
         return _method_unknown(Method.SUBMIT_TRANSACTIONS)
-    if versions.now < TRANSACTIONS_SINCE:
-        return too_low(versions.now, "a transaction", TRANSACTIONS_SINCE)
     if _has_more_controls(body, _LEG_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     raw = wrap_command(Method.SUBMIT_TRANSACTIONS, body)
-    request = parse_wrapped(raw, versions.now).submit_transactions
+    # An older cluster refuses any transaction. It is read all the same, to name the version that its legs need.
+    request = parse_wrapped(raw, max(versions.now, TRANSACTIONS_SINCE)).submit_transactions
     # Nothing looks at each element before their number is known.
     refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(request))
+    if refusal is None and versions.now < CLUSTER_VERSION_NEWEST:
+        legs = [leg for transaction in request.transactions for leg in transaction.legs]
+        refusal = refuse_later_fields(versions, *[part for leg in legs for part in (leg, leg.open, leg.update)])
+    if refusal is None and versions.now < TRANSACTIONS_SINCE:
+        refusal = too_low(versions.now, "a transaction", TRANSACTIONS_SINCE)
     if refusal := refusal or refuse_unknown_fields(request):
         return refusal
     command = decode_transactions(request)

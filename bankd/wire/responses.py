@@ -7,9 +7,8 @@ fixed words: clients of the published API compare them.
 
 from collections.abc import Mapping
 from itertools import repeat
-from typing import Any, Final, assert_never, cast
+from typing import Final, assert_never, cast
 
-from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import (
     AccountCreated,
     AccountRecord,
@@ -22,28 +21,37 @@ from bankd.core.ledger.commands import (
     TransactionsDone,
     TransferRecord,
     TransfersDone,
+    available,
 )
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
     Answer,
     BalanceFound,
+    BlocksFound,
     Change,
     ChangePosition,
     ChangesPage,
+    ClosingsFound,
     CurrenciesFound,
     DryRun,
     DryRunDone,
     GetAccount,
     GetBalance,
+    GetHold,
     GetTransaction,
     GetTransfer,
+    HoldFound,
+    HoldsPage,
     ListAccounts,
     ListChanges,
+    ListHolds,
     ListTransfers,
     Mark,
+    Moment,
     NotFound,
     OtherHistory,
+    SumBalances,
     SumsFound,
     TransactionFound,
     TransferFound,
@@ -63,12 +71,11 @@ from bankd.status import (
     SnapshotTaken,
 )
 from bankd.types import (
-    NO_CEILING,
+    NO_FLOOR,
+    PAYMENT_KINDS,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
-    AccountState,
     Currency,
-    LegKind,
     Linearizable,
     LogIndex,
     Reason,
@@ -77,9 +84,12 @@ from bankd.types import (
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
+from bankd.wire.protobuf import to_message
 from bankd.wire.reads import Read
+from bankd.wire.records import account_message, bare_account_message, hold_message, outcome_fields, row_message
 from bankd.wire.requests import Request, Write
-from bankd.wire.snapshot_codec import encode_snapshot_part, encode_snapshot_taken
+from bankd.wire.snapshots.block_reads import encode_blocks_found
+from bankd.wire.snapshots.calls import encode_snapshot_part, encode_snapshot_taken
 from bankd.wire.status_codec import (
     encode_cluster_version,
     encode_digest_report,
@@ -88,7 +98,7 @@ from bankd.wire.status_codec import (
     encode_mesh_status,
     encode_node_status,
 )
-from bankd.wire.transactions import currency_message, encode_transactions_done, message_fields
+from bankd.wire.transactions import currency_message, encode_transactions_done, use_message
 
 ACCOUNT_CREATED: Final = "Account created"
 ACCOUNT_EXISTS: Final = "Account already exists"
@@ -129,15 +139,26 @@ def encode_response(
         case TransactionsDone():
             return encode_transactions_done(result)
         case TransactionFound(rows=rows):
-            messages = [_record(row, None, reversed=row.reversed) for row in rows]
+            messages = [row_message(row, None, reversed=row.reversed) for row in rows]
             return ledger_pb2.GetTransactionResponse(rows=messages, index=index, age_ms=age_ms).SerializeToString()
+        case HoldFound():
+            hold, messages = hold_message(result.record), [row_message(row, None) for row in result.rows]
+            return ledger_pb2.GetHoldResponse(hold=hold, rows=messages, index=index, age_ms=age_ms).SerializeToString()
+        case HoldsPage():
+            return ledger_pb2.ListHoldsResponse(
+                holds=map(hold_message, result.records), next_after=result.next_after, index=index, age_ms=age_ms
+            ).SerializeToString()
         case CurrenciesFound():
             currencies = map(currency_message, result.currencies)
             return ledger_pb2.ListCurrenciesResponse(
                 currencies=currencies, index=index, age_ms=age_ms
             ).SerializeToString()
+        case ClosingsFound():
+            periods = [to_message(ledger_pb2.ClosedPeriod, closing) for closing in result.closings]
+            return ledger_pb2.ListClosedPeriodsResponse(periods=periods, index=index, age_ms=age_ms).SerializeToString()
         case SumsFound():
-            return _sums(result)
+            # Entries were applied while the sum was made, so its own index counts. A time may have lowered that one.
+            return _not_applied(request, index if _moment(request).time_ns else result.index) or _sums(request, result)
         case DryRunDone():
             return _dry_run(request, result)
         case AccountCreated():
@@ -145,14 +166,16 @@ def encode_response(
         case TransferFound(record=transfer):
             return _transfer_status(transfer, index, age_ms)
         case AccountFound(record=account):
-            response = ledger_pb2.GetAccountResponse(account=_account(account), index=index, age_ms=age_ms)
+            response = ledger_pb2.GetAccountResponse(account=account_message(account), index=index, age_ms=age_ms)
             return response.SerializeToString()
         case AccountsPage():
-            return _accounts_page(request, result, index, age_ms)
+            return _not_applied(request, index) or _accounts_page(request, result, index, age_ms)
         case TransfersPage():
             return _transfers_page(request, result, index, age_ms)
         case ChangesPage():
             return _changes_page(request, result, index, age_ms)
+        case BlocksFound():
+            return encode_blocks_found(result)
         case NodeStatus():
             return encode_node_status(result)
         case MeshStatus():
@@ -184,6 +207,12 @@ def encode_response(
 def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
     response = bank_pb2.GetBalanceResponse()  # with keywords it takes twice as long
     response.balance, response.index = found.balance, index
+    if found.held or found.incoming or found.floor:
+        response.held, response.incoming, response.floor = found.held, found.incoming, found.floor
+        if found.floor != NO_FLOOR:
+            response.available = available(found.balance, found.held, found.floor)
+    else:
+        response.available = found.balance if found.balance > 0 else 0
     if found.currency.code:
         response.currency, response.exponent = found.currency.code, found.currency.exponent
     if age_ms:
@@ -202,12 +231,21 @@ def _dry_run(request: Request, done: DryRunDone) -> bytes | Refusal:
     return encode_dry_run(request.query, done, write_answer)
 
 
-def _sums(found: SumsFound) -> bytes:
+def _sums(request: Request, found: SumsFound) -> bytes:
     sums = [
-        ledger_pb2.BalanceSum(currency=currency_message(one.currency), balance=str(one.balance), accounts=one.accounts)
+        ledger_pb2.BalanceSum(
+            currency=currency_message(one.currency),
+            balance=str(one.balance),
+            accounts=one.accounts,
+            held=str(one.held or ""),
+            incoming=str(one.incoming or ""),
+            positive="" if one.positive is None else str(one.positive),
+        )
         for one in found.sums
     ]
-    return ledger_pb2.SumBalancesResponse(sums=sums, index=found.index).SerializeToString()
+    return ledger_pb2.SumBalancesResponse(
+        sums=sums, index=found.index, provisional=found.provisional, at_ns=_moment(request).time_ns
+    ).SerializeToString()
 
 
 def _account_created(created: AccountCreated) -> bytes:
@@ -239,6 +277,8 @@ def _transfer(request: Request, done: TransfersDone) -> bytes | Refusal:
             response.available = detail.available
         if detail.reason is not None:
             response.reason, response.message = detail.reason.name, _message(detail.reason)
+        if detail.exceeded is not None:
+            response.exceeded.CopyFrom(use_message(detail.exceeded))
     if done.currencies and (currency := _named_currency(request, done)) is not None:
         response.currency, response.exponent = currency.code, currency.exponent
     return response.SerializeToString()
@@ -276,15 +316,17 @@ def _detail(row: int, detail: RowDetail) -> ledger_pb2.TransferDetail:
         missing=detail.missing,
         repeated=detail.repeated,
         reason=None if detail.reason is None else detail.reason.name,
+        exceeded=None if detail.exceeded is None else use_message(detail.exceeded),
     )
 
 
 def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> bytes | Refusal:
-    if record.kind is not LegKind.TRANSFER:  # OK would mean that it was paid, and NOT_FOUND that it is not committed
+    if record.kind not in PAYMENT_KINDS:  # OK would mean that it was paid, and NOT_FOUND that it is not committed
         message = f"{record.tx_id!r} is recorded, but as a row of the kind '{record.kind}' (ask GetTransaction)"
         metadata = {"client_tx_id": record.tx_id, "kind": record.kind.value}
         return Refusal(Code.FAILED_PRECONDITION, "NOT_A_TRANSFER", message, metadata=metadata)
-    fields = _outcome_fields(record)
+    fields = outcome_fields(record)
+    fields.pop("kind", None)  # `hold` says that it is a capture
     fields["from"] = bank_pb2.AccountId(id=record.source)  # a keyword, so it cannot be written as an argument
     response = bank_pb2.GetTransferStatusResponse(
         message=_message(record.reason),
@@ -298,17 +340,30 @@ def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> by
     return response.SerializeToString()
 
 
-def _accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms: int) -> bytes | Refusal:
-    at_index = request.query.at_index if isinstance(request, Read) and isinstance(request.query, ListAccounts) else 0
-    if at_index > index:
-        message = f"the log has reached index {index}, and the accounts after index {at_index} were asked for"
-        return Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(index)})
+def _moment(request: Request) -> Moment:
+    query = request.query if isinstance(request, Read) else None
+    return Moment(query.at_index, query.at_ns) if isinstance(query, ListAccounts | SumBalances) else Moment()
+
+
+def _not_applied(request: Request, index: LogIndex) -> Refusal | None:
+    """Refuse a question for the balances after a log index that does not exist yet."""
+    if (at_index := _moment(request).index) <= index:
+        return None
+    message = f"the log has reached index {index}, and the accounts after index {at_index} were asked for"
+    return Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(index)})
+
+
+def _accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms: int) -> bytes:
+    moment = _moment(request)
     return ledger_pb2.ListAccountsResponse(
-        accounts=map(_account, page.records),
+        accounts=map(account_message if page.index is None else bare_account_message, page.records),
         more=page.more,
-        index=at_index or index,
+        index=(moment.index or index) if page.index is None else page.index,
         age_ms=age_ms,
         next_after=page.next_after,
+        holds_index=page.holds_index,
+        provisional=page.provisional,
+        at_ns=moment.time_ns,
     ).SerializeToString()
 
 
@@ -317,7 +372,7 @@ def _transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_
     assert isinstance(query, ListTransfers), f"{request} asks for no history"
     balances = page.balances or repeat(None)
     return ledger_pb2.ListTransfersResponse(
-        transfers=[_record(record, balance) for record, balance in zip(page.records, balances, strict=False)],
+        transfers=[row_message(record, balance) for record, balance in zip(page.records, balances, strict=False)],
         next_page_token=""
         if page.next is None
         else _suffixed(encode_token(query, page.next), _asked_mark(request, page)),
@@ -376,57 +431,8 @@ def _change(change: Change, page_mark: Mark | None) -> ledger_pb2.Change:
     time_ns = record.created_ns if isinstance(record, AccountRecord) else record.time_ns
     position = _suffixed(encode_position(change.position), page_mark and mark_at(page_mark.bank, time_ns))
     if isinstance(record, AccountRecord):
-        return ledger_pb2.Change(position=position, opened=_account(record))
-    return ledger_pb2.Change(position=position, transfer=_record(record, change.balance))
-
-
-def _record(record: TransferRecord, balance: int | None, **others: Any) -> ledger_pb2.Transfer:
-    return ledger_pb2.Transfer(
-        client_tx_id=record.tx_id,
-        source=record.source,
-        target=record.target,
-        balance=balance,
-        **others,
-        **_outcome_fields(record),
-    )
-
-
-def _outcome_fields(record: TransferRecord) -> dict[str, Any]:
-    """Return the fields that all messages about a recorded transfer have in common."""
-    fields: dict[str, Any] = {
-        "amount": record.amount,
-        "status": record.status,
-        "index": record.index,
-        "time_ns": record.time_ns,
-        "available": record.available,
-        "missing": record.missing,
-    }
-    if record.optional:
-        fields |= message_fields(record.optional)
-        fields.pop("undone", None)  # `missing` says what follows from it
-    if record.reason.beyond_status is not None:
-        fields["reason"] = record.reason.name
-    return fields | _currency_fields(record.currency) if record.currency.code else fields
-
-
-def _currency_fields(currency: Currency) -> dict[str, Any]:
-    return {"currency": currency.code, "exponent": currency.exponent} if currency.code else {}
-
-
-def _account(record: AccountRecord) -> ledger_pb2.Account:
-    return ledger_pb2.Account(
-        account=bank_pb2.AccountId(id=record.account),
-        balance=record.balance,
-        initial_balance=record.initial_balance,
-        created_index=record.created_index,
-        created_ns=record.created_ns,
-        floor=record.floor,
-        ceiling=None if record.ceiling == NO_CEILING else record.ceiling,
-        state="" if record.state is AccountState.OPEN else record.state.value,
-        labels=unpack_labels(record.labels),
-        updated_index=record.updated_index,
-        **_currency_fields(record.currency),
-    )
+        return ledger_pb2.Change(position=position, opened=bare_account_message(record))
+    return ledger_pb2.Change(position=position, transfer=row_message(record, change.balance))
 
 
 def _not_found(request: Request, index: LogIndex) -> Refusal:
@@ -434,6 +440,12 @@ def _not_found(request: Request, index: LogIndex) -> Refusal:
         case Read(query=GetTransaction(tx_id=tx_id)):
             message = f"transaction {tx_id!r} is not committed as of index {index}"
             return Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata={"client_tx_id": tx_id})
+        case Read(query=GetHold(hold_id=hold_id)):
+            message = (
+                f"no hold has the id {hold_id!r} as of index {index} "
+                "(in a transaction of several legs, a hold has the id of its leg, such as order-7#1)"
+            )
+            return Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message, metadata={"hold": hold_id})
         case Read(query=GetTransfer(tx_id=tx_id)):
             message = f"transfer {tx_id!r} is not committed as of index {index}"
             return Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata={"client_tx_id": tx_id})
@@ -442,6 +454,7 @@ def _not_found(request: Request, index: LogIndex) -> Refusal:
             | GetAccount(account=account)
             | ListTransfers(account=account)
             | ListChanges(account=account)
+            | ListHolds(account=account)
         ):
             message = f"account {account!r} does not exist as of index {index}"
             return Refusal(Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message, metadata={"account": str(account)})

@@ -12,6 +12,7 @@ from bankd.status import (
     ClusterVersion,
     CurrencySum,
     DigestReport,
+    HoldsStatus,
     LeadershipMoved,
     MembershipReport,
     MemberStatus,
@@ -34,9 +35,9 @@ def encode_node_status(status: NodeStatus) -> bytes:
     shortages = [to_message(pb.Shortage, shortage) for shortage in status.shortages]
     clock = None if status.clock is None else to_message(pb.Clock, status.clock)
     sums = [to_message(pb.CurrencySum, one, imbalance=str(one.imbalance)) for one in status.sums or ()]
-    return to_message(
-        pb.NodeStatus, status, members=members, security=security, shortages=shortages, clock=clock, sums=sums
-    ).SerializeToString()
+    holds = None if status.holds is None else to_message(pb.Holds, status.holds)
+    parts = {"members": members, "security": security, "shortages": shortages, "clock": clock, "sums": sums}
+    return to_message(pb.NodeStatus, status, holds=holds, **parts).SerializeToString()
 
 
 def decode_node_status(body: bytes) -> NodeStatus:
@@ -53,6 +54,7 @@ def decode_node_status(body: bytes) -> NodeStatus:
         shortages=tuple(to_value(Shortage, shortage) for shortage in message.shortages),
         clock=_clock_status(message.clock) if message.HasField("clock") else None,
         sums=tuple(map(_currency_sum, message.sums)) or None,
+        holds=to_value(HoldsStatus, message.holds) if message.HasField("holds") else None,
     )
 
 

@@ -1,11 +1,11 @@
 """Encode and decode transactions and their outcomes, for nodes and for clients.
 
 The fields of the legs in proto/ledger.proto have the names of the columns (`core.columns`). So a decoded leg has the
-fields that were set, under these names, and only labels need to be converted. As in `commands`, nothing is checked
-here: the ledger refuses what is invalid.
+fields that were set, under these names, and only labels and velocity limits need to be converted. As in `commands`,
+nothing is checked here: the ledger refuses what is invalid.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from sys import intern
 from typing import Any, Final, cast
 
@@ -13,18 +13,36 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from bankd.core.columns import NO_VALUES, STORED, Kind, Values
 from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction, TransactionDone, TransactionsDone
+from bankd.core.ledger.commands import (
+    WITH_TWO_ACCOUNTS,
+    Leg,
+    SubmitTransactions,
+    Transaction,
+    TransactionDone,
+    TransactionsDone,
+)
+from bankd.core.velocity import Limit, LimitUse, pack_limits, pack_use, unpack_limits, unpack_use
+from bankd.core.versions import HOLDS_SINCE, KINDS_OF_HOLDS, PERIODS_SINCE, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2
 from bankd.pb import ledger_pb2 as pb
-from bankd.types import AccountId, Currency, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
+from bankd.types import (
+    VELOCITY_LIMITS_MAX,
+    AccountId,
+    Currency,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TransferStatus,
+    TxId,
+)
 from bankd.wire.protobuf import known, parse, to_message, to_value
 
 ID_CONFLICT: Final = "ID_CONFLICT"
 
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
 _OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
-_LABELS: Final = frozenset(name for name, column in STORED.items() if column.kind is Kind.LABELS)
 _OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
 _TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
 _NO_KIND: Final = LegKind.EMPTY  # no leg may have this kind, so one that names none is invalid
@@ -52,7 +70,7 @@ def count_legs(request: pb.SubmitTransactionsRequest) -> int:
 def decode_transaction(message: pb.Transaction) -> Transaction:
     values = {_NAMES[field]: value for field, value in message.ListFields()}
     tx_id, legs = values.pop("tx_id", ""), values.pop("legs", ())
-    return Transaction(TxId(tx_id), list(map(_decode_leg, legs[:])), _packed(values) if values else NO_VALUES)
+    return Transaction(TxId(tx_id), list(map(_decode_leg, legs[:])), packed_values(values) if values else NO_VALUES)
 
 
 def _decode_leg(message: pb.Leg) -> Leg:
@@ -70,20 +88,65 @@ def _decode_leg(message: pb.Leg) -> Leg:
             kind = _KINDS[name]
             for inner, inner_value in value.ListFields():
                 values[_NAMES[inner]] = inner_value
-    if kind is _TRANSFER:
+    if kind in WITH_TWO_ACCOUNTS:
         return Leg(kind, values.pop("source", ""), values.pop("target", ""), values.pop("amount", 0), values)
-    return Leg(kind, values.pop("account", ""), values=_packed(values))
+    return Leg(kind, values.pop("account", ""), values=packed_values(values))
 
 
-def _packed(values: dict[str, Any]) -> Values:
-    for name in _LABELS.intersection(values):
-        values[name] = pack_labels(values[name])
-    return values
+def _decode_limit(message: bank_pb2.VelocityLimit) -> Limit:
+    amount, count = [getattr(message, name) if message.HasField(name) else None for name in ("amount", "count")]
+    return Limit(message.direction, message.period, amount, count, message.utc_offset_minutes)
+
+
+def decode_use(message: bank_pb2.VelocityUse) -> LimitUse:
+    return LimitUse(_decode_limit(message.limit), message.amount, message.count, message.resets_ns)
+
+
+def use_message(use: LimitUse) -> bank_pb2.VelocityUse:
+    limit = to_message(bank_pb2.VelocityLimit, use.limit)
+    return bank_pb2.VelocityUse(limit=limit, amount=use.amount, count=use.count, resets_ns=use.resets_ns)
+
+
+def _packed_limits(message: pb.VelocityLimits) -> str:
+    """One limit too many makes the text invalid, so no more are read: a request has room for over 100,000."""
+    return pack_limits(map(_decode_limit, message.limits[: VELOCITY_LIMITS_MAX + 1]))
+
+
+def _limits_message(packed: str) -> pb.VelocityLimits:
+    return pb.VelocityLimits(limits=[to_message(bank_pb2.VelocityLimit, limit) for limit in unpack_limits(packed)])
+
+
+# For the columns that store a message as a text: from the field to the text, and back.
+_CONVERSIONS: Final[Mapping[Kind, tuple[Callable[[Any], str], Callable[[str], Any]]]] = {
+    Kind.LABELS: (pack_labels, unpack_labels),
+    Kind.LIMITS: (_packed_limits, _limits_message),
+    Kind.LIMIT_USE: (lambda message: pack_use(decode_use(message)), lambda text: use_message(unpack_use(text))),
+}
+_PACK: Final = {name: _CONVERSIONS[one.kind][0] for name, one in STORED.items() if one.kind in _CONVERSIONS}
+_UNPACK: Final = {name: _CONVERSIONS[one.kind][1] for name, one in STORED.items() if one.kind in _CONVERSIONS}
+
+
+def packed_values(fields: dict[str, Any]) -> Values:
+    """Turn the fields that a message has set into the values of a leg or a row, in place."""
+    for name in _PACK.keys() & fields:
+        fields[name] = _PACK[name](fields[name])
+    return fields
 
 
 def message_fields(values: Values) -> dict[str, Any]:
     """Return the values of a leg or a row as keyword arguments for a message."""
-    return {name: unpack_labels(value) if name in _LABELS else value for name, value in values.items()}
+    return {name: _UNPACK[name](value) if name in _UNPACK else value for name, value in values.items()}
+
+
+def version_of_legs(legs: Iterable[Leg]) -> int:
+    """Return the first cluster version that has all that these legs use."""
+    version = TRANSACTIONS_SINCE
+    for leg in legs:
+        if leg.kind in KINDS_OF_HOLDS or "velocity" in leg.values:
+            version = HOLDS_SINCE
+        elif "last_day" in leg.values:
+            return PERIODS_SINCE
+    return version
 
 
 def transactions_request(transactions: Iterable[Transaction]) -> pb.SubmitTransactionsRequest:
@@ -103,11 +166,16 @@ def transactions_request(transactions: Iterable[Transaction]) -> pb.SubmitTransa
 
 
 def _add_leg(transaction: pb.Transaction, leg: Leg) -> None:
-    fields = message_fields(leg.values) if leg.values else {}
+    if leg.kind in WITH_TWO_ACCOUNTS:  # its values are plain numbers and texts, and are set faster one by one
+        message = transaction.legs.add()
+        own = getattr(message, leg.kind)
+        own.source, own.target, own.amount = leg.source, leg.target, leg.amount
+        for name, value in leg.values.items():
+            setattr(message if name in _OF_EVERY_KIND else own, name, value)
+        return
+    fields = message_fields(leg.values)
     common = {name: fields.pop(name) for name in _OF_EVERY_KIND.intersection(fields)}
-    if leg.kind is _TRANSFER:
-        fields.update(source=leg.source, target=leg.target, amount=leg.amount)
-    elif leg.source:
+    if leg.source:
         fields["account"] = leg.source
     transaction.legs.add(**{leg.kind.value: fields}, **common)
 
@@ -131,6 +199,8 @@ def transactions_response(done: TransactionsDone) -> pb.SubmitTransactionsRespon
             message.differs.extend(outcome.differs)
             if outcome.available is not None:
                 message.available = outcome.available
+            if outcome.exceeded is not None:
+                message.exceeded.CopyFrom(use_message(outcome.exceeded))
     if done.currencies:
         response.currencies.extend(map(currency_message, done.currencies))
     return response
@@ -158,6 +228,7 @@ def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
         missing=tuple(map(AccountId, message.missing)),
         differs=tuple(message.differs),
         repeated=message.repeated,
+        exceeded=decode_use(message.exceeded) if message.HasField("exceeded") else None,
     )
 
 

@@ -17,7 +17,7 @@ from bankd.storage.snapshots.format import SnapshotHeader, file_name
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.entries import decode_batch, encode_batch_head, encode_configuration, wrap_command
 from bankd.wire.methods import Method
-from bankd.wire.snapshot_rows import encode_block
+from bankd.wire.snapshots.rows import encode_block
 from tests.storage import histories
 from tests.storage.histories import open_data_dir, write_all
 

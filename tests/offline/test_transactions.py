@@ -1,6 +1,7 @@
 """The offline commands keep, check and show what cluster version 7 brought."""
 
 import json
+from array import array
 from itertools import count
 
 import attrs
@@ -28,7 +29,7 @@ from bankd.wire.transactions import transactions_request
 from tests.core.ledger.bank import Bank
 from tests.offline.directories import TIME_NS, configuration, make, opening, vote
 from tests.snapshot.shop import SETUP, TRANSACTIONS, backup_of, checkout, leg, pay, shop, submit
-from tests.snapshot.test_streams import Node, config_of
+from tests.snapshot.test_streams import NEWEST, Node, config_of
 
 LONG_ROW = 40  # the header of the transaction "long". Its legs lie in this file of 8 rows, the next, and the snapshot
 
@@ -122,7 +123,7 @@ def test_a_backup_with_half_a_transaction_is_damaged(tmp_path, leg_number, spoil
 def test_a_backup_that_ends_within_a_transaction_is_damaged(tmp_path):  # M5
     ledger = shop(7).ledger
     legs = ledger._transfers._optional["legs"]
-    legs.values[-20:] = [20] * 20
+    legs.values[-20:] = array("q", [20] * 20)
     assert files.verify(backup_of(ledger, tmp_path)).damage.expected.endswith("its leg 20 of 20 is missing")
 
 
@@ -141,7 +142,7 @@ def test_a_restored_cluster_and_its_survivor_have_everything_and_answer_retries(
     )
     create_cluster(check_survivor(config), config, OsDisk(), count(100).__next__)
     report, replay = examine(tmp_path / "new")
-    assert (report.damages, report.ledger.digest, replay.version) == ([], bank.ledger.digest, TRANSACTIONS_SINCE)
+    assert (report.damages, report.ledger.digest, replay.version) == ([], bank.ledger.digest, NEWEST)
     assert (report.ledger.transfers, report.ledger.other_rows) == (51, 22)
     for query in (ListAccounts(system=True), ListCurrencies()):
         assert replay.ledger.read(query) == bank.ledger.read(query)

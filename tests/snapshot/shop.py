@@ -66,9 +66,10 @@ def shop(entries=None):
     return bank
 
 
-def backup_of(ledger, directory):
-    """Take a snapshot with files of 8 rows. Return the path of a backup that has all of it in one file."""
+def backup_of(ledger, directory, file_rows=8):
+    """Take a snapshot. Return the path of a backup that has all of it in one file."""
     node, data, path = Node(directory / "n1"), bytearray(), directory / "bank.snap"
+    node.manager._file_rows = file_rows
     snapshot = node.take(ledger)
     node.fetch([])(0, snapshot.size_bytes, data.extend)
     path.write_bytes(data)

@@ -11,7 +11,7 @@ from bankd.snapshot import files
 from bankd.snapshot.jobs import next_step
 from bankd.snapshot.restore import StateBuilder, restore
 from bankd.storage.snapshots.format import FOOTER_BYTES, SnapshotHeader
-from bankd.wire.snapshot_rows import encode_block
+from bankd.wire.snapshots.rows import encode_block
 from tests.client.snapshots import sealed, snapshot_of
 from tests.core.ledger.bank import eventful_bank
 

@@ -16,9 +16,10 @@ from bankd.snapshot.jobs import next_step, rest, run_blocking
 from bankd.storage.history import id_segment
 from bankd.storage.history.format import file_name
 from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part, named_by
-from bankd.storage.history.id_index import filter_bits
+from bankd.storage.history.id_index import Found, filter_bits
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.store import HistoryStore
+from bankd.types import Reason
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
 from tests.storage.history.test_files import HIST, OK, UUID7, uuid_of, write
@@ -45,13 +46,13 @@ class History:
         self.store = HistoryStore(self.disk, HIST)
         self.indexer = Indexer(self.store)
 
-    def write(self, ids=(), reverses=None, amounts=None):
+    def write(self, ids=(), amounts=None, refused=(), **optional):
         """Add a file that begins with these ids."""
         first, draw = len(self.ids), random.Random(len(self.ids))
         ids = [*ids, *[uuid_of(draw) for _ in range(ROWS - len(ids))]]
         ones, twos = array("I", [1] * ROWS), array("I", [2] * ROWS)
-        rows = TransferRows(ids, ones, twos, array("q", amounts or [1] * ROWS), bytes([OK] * ROWS), array("q"), [])
-        rows.optional = {"reverses": reverses} if reverses else {}
+        statuses = bytes([Reason.HOLD_NOT_OPEN if row in refused else OK for row in range(ROWS)])
+        rows = TransferRows(ids, ones, twos, array("q", amounts or [1] * ROWS), statuses, array("q"), [], optional)
         entries = EntryRows(*[array("Q", [first])] * 3)
         self.files.append(write(self.store, [(entries, rows)], len(self.files), first, opening=2**62))
         self.ids += ids
@@ -234,6 +235,30 @@ def test_reversals_are_listed_under_their_original_in_all_later_segments():  # K
     [found] = index.find([original], 3 * ROWS)
     assert (found.rows, found.reversals) == ([0], {ROWS + 3: 7, 2 * ROWS: most // 2})
     assert [found.reversals for found in index.find([original, "other"], 2 * ROWS)] == [{ROWS + 3: 7}, {ROWS + 4: 7}]
+
+
+@pytest.mark.parametrize("hold", ["stay", "fffffff0" + UUID7[8:]], ids=["a text", "the greatest UUIDv7"])
+def test_the_rows_that_changed_a_hold_are_listed_under_its_id_in_all_later_segments(hold):  # K41
+    history = History()
+    history.grow(ids=[hold, "other"], hold={5: hold})
+    history.grow(hold={3: hold, 4: "other", 6: hold}, refused=[6], reverses={7: "other"})
+    index = history.grow(ids=[""], hold={0: hold})
+    assert index.find([hold, "other"], 3 * ROWS) == [
+        Found([0], {}, [5, ROWS + 3, 2 * ROWS]),
+        Found([1], {ROWS + 7: 1}, [ROWS + 4]),
+    ]
+    assert index.find([hold], 2 * ROWS) == [Found([0], {}, [5, ROWS + 3])]
+
+
+def test_rows_without_an_id_are_found_only_by_their_hold_even_if_a_file_has_no_others():
+    history = History()
+    history.grow()
+    holds = list(history.ids)
+    index = history.grow(ids=[""] * ROWS, hold=dict(enumerate(holds)))
+    index = history.grow(ids=["", "after", ""], hold={0: "x", 2: "y"})
+    assert index.find(holds, 3 * ROWS) == [Found([row], {}, [ROWS + row]) for row in range(ROWS)]
+    assert index.find(["", "after"], 3 * ROWS) == [Found(), Found([2 * ROWS + 1])]
+    assert list(index.rows_with_equal_hashes()) == []
 
 
 def test_a_start_reads_no_history_file_and_writes_nothing():

@@ -14,6 +14,7 @@ from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.requests import ReadSnapshot
 from tests.client.snapshots import snapshot_of
 from tests.core.ledger.bank import eventful_bank
+from tests.snapshot.hotel import hotel
 from tests.storage.histories import new_disk
 from tests.storage.snapshots.test_files import CLUSTER, SNAP
 
@@ -133,3 +134,9 @@ def test_snapshot_of_another_cluster_is_ignored_when_it_comes_again():
     for _ in range(2):
         kept.send(file)
     assert (kept.logged, len(kept.posted)) == ([SnapshotEvent.NOT_RECEIVED], 1)
+
+
+def test_the_room_for_the_next_history_file_counts_the_index_by_hold_only_in_a_bank_with_holds():
+    manager = Kept().manager
+    manager._file_rows = 2
+    assert [manager.due_history_bytes(ledger) for ledger in (eventful_bank().ledger, hotel())] == [2 * 70, 2 * 98]

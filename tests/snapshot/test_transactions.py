@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from bankd.core.ledger.commands import Transaction
-from bankd.core.ledger.filed import BalancesWanted, RowKind, of_kind
+from bankd.core.ledger.filed import RowKind, of_kind
 from bankd.core.ledger.queries import ChangePosition, GetTransaction, ListAccounts, ListTransfers
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.versions import TRANSACTIONS_SINCE
@@ -14,7 +14,7 @@ from bankd.snapshot.history_reads import HistoryFiles, read_history
 from bankd.snapshot.jobs import run_blocking
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, LegKind, Reason, TransferStatus
-from bankd.wire.snapshot_rows import decode_blocks, encode_block
+from bankd.wire.snapshots.rows import decode_blocks, encode_block
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.reads.test_changes import changes
@@ -96,8 +96,6 @@ def test_past_balances_are_those_after_whole_entries(ledgers):
     filed, _ = ledgers
     for index in range(1, filed.applied_index + 1):
         page = filed.read(ListAccounts(at_index=index))
-        if isinstance(page, BalancesWanted):
-            page = filed.filed_page(page, filed.files.answer(page))
         then = shop(index).ledger.read(ListAccounts())
         assert [(one.account, one.balance) for one in page.records] == [
             (one.account, one.balance) for one in then.records

@@ -36,7 +36,16 @@ from bankd.core.raft.messages import (
 from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
 from bankd.errors import Code, Refusal
-from bankd.status import CurrencySum, DigestReport, LeadershipMoved, MemberStatus, NodeStatus, Shortage, SnapshotTaken
+from bankd.status import (
+    CurrencySum,
+    DigestReport,
+    HoldsStatus,
+    LeadershipMoved,
+    MemberStatus,
+    NodeStatus,
+    Shortage,
+    SnapshotTaken,
+)
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -197,6 +206,7 @@ node_statuses = st.builds(
     digest=st.binary(max_size=16),
     imbalance=money,
     sums=st.none() | st.tuples(st.builds(CurrencySum, text, st.integers(0, 9), st.integers(-(2**80), 2**80), u64)),
+    holds=st.none() | st.builds(HoldsStatus, u64, u64, u64, u64, u64),
     accounts=u64,
     transfers=u64,
     version=text,

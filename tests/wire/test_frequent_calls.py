@@ -4,6 +4,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from bankd.core.ledger.queries import BalanceFound
 from bankd.pb.bank_pb2 import GetBalanceResponse
 from bankd.pb.ledger_pb2 import SubmitTransfersResponse, TransferDetail
 from bankd.types import BALANCE_MAX, LINEARIZABLE, TransferStatus
@@ -20,6 +21,7 @@ from bankd.wire.frequent_calls import (
     encode_latest_balance,
     encode_lone_transfer,
 )
+from bankd.wire.responses import encode_balance
 
 OK = bytes([TransferStatus.COMMITTED_OK])
 
@@ -73,8 +75,9 @@ def test_question_for_a_balance_is_that_of_protobuf(account):
 
 @given(st.integers(0, BALANCE_MAX), st.integers(1, 2**63 - 1))
 def test_latest_balance_is_read(balance, index):
-    body = GetBalanceResponse(balance=balance, index=index).SerializeToString()
-    assert decode_latest_balance(body) == (balance, index)
+    of_older_node = GetBalanceResponse(balance=balance, index=index).SerializeToString()
+    for body in (encode_balance(BalanceFound(balance), index), of_older_node):
+        assert decode_latest_balance(body) == (balance, index)
 
 
 @pytest.mark.parametrize(
@@ -85,6 +88,9 @@ def test_latest_balance_is_read(balance, index):
         GetBalanceResponse(balance=1),
         GetBalanceResponse(balance=-1, index=1),
         GetBalanceResponse(balance=1, index=1, age_ms=1),
+        GetBalanceResponse(balance=2, index=1, available=1),
+        GetBalanceResponse(balance=1, index=1, incoming=1, available=1),
+        GetBalanceResponse(balance=1, index=1, held=1, floor=-1, available=1),
     ],
 )
 def test_any_other_balance_is_left_to_protobuf(response):

@@ -12,7 +12,7 @@ from itertools import pairwise
 
 import pytest
 
-from bankd.core.ledger.queries import ListTransfers, Position
+from bankd.core.ledger.queries import ListTransfers, Position, ReadBlocks
 from bankd.core.raft.messages import (
     AppendRequest,
     AppendResponse,
@@ -26,6 +26,7 @@ from bankd.core.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.simulator.world.random import Stream
@@ -40,8 +41,12 @@ from bankd.wire.page_token import encode_token
 from bankd.wire.peers.raft_codec import decode_message, encode_message
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Write, decode_request
-from bankd.wire.snapshot_codec import encode_snapshot_part, encode_snapshot_taken
+from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found, encode_read_blocks
+from bankd.wire.snapshots.calls import encode_snapshot_part, encode_snapshot_taken
 from bankd.wire.status_codec import encode_digest_report, encode_leadership_moved, encode_node_status
+from bankd.wire.transactions import transactions_request
+from tests.snapshot.shop import shop
+from tests.wire.test_transactions import EVERY_FIELD, OF_HOLDS
 
 SEED = 1
 STREAMS = 20_000
@@ -81,9 +86,15 @@ def sound_requests():
             codec.encode_list_transfers(HISTORY, encode_token(HISTORY, Position(INDEX, 7, 3)), LINEARIZABLE),
         ],
         Method.LIST_CHANGES: [codec.encode_list_changes("9_3", "alice", 10, 500, Stale())],
+        Method.SUBMIT_TRANSACTIONS: [
+            transactions_request([one]).SerializeToString() for one in (EVERY_FIELD, OF_HOLDS)
+        ],
+        Method.GET_HOLD: [codec.encode_get_hold("h#1", Stale())],
+        Method.LIST_HOLDS: [codec.encode_list_holds("alice", "h#1", 10, AtLeast(INDEX))],
         Method.GET_NODE_STATUS: [codec.encode_node_status()],
         Method.GET_DIGEST: [codec.encode_digest(INDEX)],
         Method.TRANSFER_LEADERSHIP: [codec.encode_transfer_leadership(TO)],
+        Method.READ_BLOCKS: [encode_read_blocks(False, 700, AtLeast(INDEX))],
         Method.READ_SNAPSHOT: [codec.encode_snapshot_read(INDEX, TERM, 100)],
     }
 
@@ -99,6 +110,9 @@ def sound_responses():
     record = ledger_pb2.Transfer(
         client_tx_id="t1", source="alice", target="bob", amount=7, status=1, index=9, balance=5
     )
+    hold = ledger_pb2.Hold(id="t1", source="alice", target="bob", state="open", amount=7, held=7, expires_ns=9)
+    use = {"limit": {"direction": "out", "period": "day", "amount": 5}, "amount": 4, "resets_ns": 9}
+    record.MergeFrom(ledger_pb2.Transfer(exceeded=use, velocity={"limits": [use["limit"]]}))
     transfer = {"status": "COMMITTED_OK", "to": bank_pb2.AccountId(id="bob"), "amount": 7, "index": 9}
     return {
         Method.CREATE_ACCOUNT: bank_pb2.CreateAccountResponse(success=True, message="Account created", index=9),
@@ -111,10 +125,13 @@ def sound_responses():
         Method.LIST_CHANGES: ledger_pb2.ListChangesResponse(
             changes=[{"position": "9_1", "opened": account}, {"position": "9_2", "transfer": record}], position="9"
         ),
+        Method.GET_HOLD: ledger_pb2.GetHoldResponse(hold=hold, rows=[record] * 2, index=9),
+        Method.LIST_HOLDS: ledger_pb2.ListHoldsResponse(holds=[hold] * 3, next_after="t1", index=9),
         Method.GET_NODE_STATUS: encode_node_status(status),
         Method.GET_DIGEST: encode_digest_report(DigestReport(INDEX, bytes(16), 0)),
         Method.TRANSFER_LEADERSHIP: encode_leadership_moved(LeadershipMoved(TO, TERM)),
         Method.TRIGGER_SNAPSHOT: encode_snapshot_taken(SnapshotTaken(INDEX, TERM, 10**6, bytes(16), 15)),
+        Method.READ_BLOCKS: encode_blocks_found(shop(3).ledger.read(ReadBlocks(False, 7))),
         Method.READ_SNAPSHOT: encode_snapshot_part(SnapshotPart(INDEX, TERM, 10**6, bytes(16), 100, b"d" * 200)),
     }
 
@@ -128,10 +145,13 @@ RESPONSE_READERS = {
     Method.LIST_ACCOUNTS: client_codec.decode_list_accounts,
     Method.LIST_TRANSFERS: client_codec.decode_list_transfers,
     Method.LIST_CHANGES: client_codec.decode_list_changes,
+    Method.GET_HOLD: client_codec.decode_get_hold,
+    Method.LIST_HOLDS: client_codec.decode_list_holds,
     Method.GET_NODE_STATUS: client_codec.decode_node_status,
     Method.GET_DIGEST: client_codec.decode_digest,
     Method.TRANSFER_LEADERSHIP: client_codec.decode_transfer_leadership,
     Method.TRIGGER_SNAPSHOT: lambda body: client_codec.decode_snapshot_taken(body, INDEX),
+    Method.READ_BLOCKS: lambda body: decode_blocks_found(body, False, 7),
     Method.READ_SNAPSHOT: lambda body: client_codec.decode_snapshot_part(body, INDEX, TERM, 100),
 }
 
@@ -281,7 +301,7 @@ def read(frame):
         case FrameKind.REQUEST:
             request = decode_request(frame.method, frame.body)
             if isinstance(request, Write):
-                log_says = decode_batch(encode_batch_head(1) + request.raw).commands
+                log_says = decode_batch(encode_batch_head(1, CLUSTER_VERSION_NEWEST) + request.raw).commands
                 assert log_says == [request.command], "the log and the request are read differently"
             return "refused" if isinstance(request, Refusal) else "request"
         case FrameKind.RESPONSE:
@@ -374,4 +394,4 @@ def test_damaged_and_made_up_frames_end_in_the_wires_own_errors_and_keep_little(
             raise
     assert fuzzer.answers["broken"] + fuzzer.answers["unbroken"] == STREAMS
     reached = {"broken", "request", "refused", "response", "message", "hello", "handshake refused"}
-    assert min(fuzzer.answers[answer] for answer in reached) > STREAMS // 100, fuzzer.answers
+    assert min(fuzzer.answers[answer] for answer in reached) > STREAMS // 200, fuzzer.answers

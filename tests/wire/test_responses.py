@@ -23,6 +23,8 @@ from bankd.core.ledger.queries import (
     GetBalance,
     GetTransfer,
     NotFound,
+    SumBalances,
+    SumsFound,
     TransferFound,
 )
 from bankd.errors import Code, ProtocolError, Refusal
@@ -34,7 +36,7 @@ from bankd.wire.methods import Method
 from bankd.wire.reads import Read
 from bankd.wire.requests import GetDigest, GetNodeStatus, ReadSnapshot, TransferLeadership, TriggerSnapshot, Write
 from bankd.wire.responses import encode_response
-from bankd.wire.snapshot_codec import PART_BYTES_MAX
+from bankd.wire.snapshots.calls import PART_BYTES_MAX
 from tests.wire.strategies import (
     account_records,
     accounts_created,
@@ -300,3 +302,9 @@ def test_missing_balance_or_account_is_a_protocol_error():
         client_codec.decode_get_balance(bank_pb2.GetBalanceResponse(index=3).SerializeToString())
     with pytest.raises(ProtocolError):
         client_codec.decode_get_account(ledger_pb2.GetAccountResponse(index=3).SerializeToString())
+
+
+def test_a_sum_that_began_before_its_log_index_was_applied_is_refused():
+    request = Read(SumBalances(at_index=7), LINEARIZABLE)
+    assert refused(Method.SUM_BALANCES, request, SumsFound((), 6), index=8).reason == "NOT_APPLIED"
+    assert answered(Method.SUM_BALANCES, request, SumsFound((), 7), index=8)

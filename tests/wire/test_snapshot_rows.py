@@ -16,17 +16,21 @@ from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
     AccountRows,
     EntryRows,
+    HoldRows,
+    OpenHold,
     RequestRows,
     SettingsRows,
     StateHead,
     StateInvalid,
     StateNewer,
     TransferRows,
+    Usage,
 )
+from bankd.core.velocity import Limit
 from bankd.pb import snapshot_pb2 as pb
 from bankd.storage.snapshots.format import CHUNK_BYTES_MAX
 from bankd.types import BALANCE_MAX, BALANCE_MIN, DEFAULT_CURRENCY, AccountState, Currency
-from bankd.wire.snapshot_rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
+from bankd.wire.snapshots.rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
 from tests.core.ledger.bank import eventful_bank
 from tests.storage.rows import largest_rows
 from tests.wire.strategies import money, text, u32, u64
@@ -55,6 +59,10 @@ amounts = st.lists(money, max_size=4)
 currencies = st.lists(st.builds(Currency, text, u32, st.booleans()), min_size=1, max_size=3).map(tuple)
 states = st.lists(st.sampled_from(AccountState), max_size=4)
 account_settings = st.builds(SettingsRows, column("H", st.integers(0, 999)), amounts, amounts, states, ids, ascending)
+LIMITS = (Limit("in", "week", count=0), Limit("out", "day", 5, 2, -720), Limit("out", "month", BALANCE_MAX))
+usages = st.tuples(*[st.builds(Usage, st.just(limit), u64, u64, u64, u64) for limit in LIMITS])
+velocity = st.dictionaries(u32, st.builds(lambda own, count: own[:count], usages, st.integers(1, 3)), max_size=3)
+holds = st.builds(OpenHold, text, text, u64, u64, u32, u32, money, money, money, u64, u32, st.booleans(), st.booleans())
 
 
 def values_by_row(name):
@@ -75,8 +83,14 @@ blocks = st.one_of(
         u64,
         u64,
         st.just((DEFAULT_CURRENCY,)) | currencies,
+        u64,
+        u64,
+        u64,
     ),
-    st.builds(AccountRows, ids, amounts, column("q", money), ascending, ascending, st.none() | account_settings),
+    st.builds(
+        AccountRows, ids, amounts, column("q", money), ascending, ascending, st.none() | account_settings, velocity
+    ),
+    st.builds(HoldRows, st.lists(holds, max_size=4)),
     st.builds(RequestRows, ids, ids, column("q", money), ascending, st.binary(max_size=4)),
     st.builds(EntryRows, ascending, ascending, ascending),
     st.builds(
@@ -127,8 +141,11 @@ def test_the_largest_block_of_each_kind_stays_below_its_bound():
     rows, least = attrs.evolve(largest_rows(), sources=number, targets=number), [BALANCE_MIN] * ROWS_MAX
     labels, states = list(rows.optional["labels"].values()), [AccountState.NO_CREDITS] * ROWS_MAX
     of_accounts = SettingsRows(array("H", [999]) * ROWS_MAX, least, least, states, labels, rising)
+    limits = {row: (Usage(Limit("out", "month", BALANCE_MAX, row, -720), *[2**64 - 1] * 4),) * 4 for row in range(512)}
+    hold = OpenHold(LONGEST_ID, "", *[2**64 - 1] * 2, *number[:2], *most[:4], 100, True, True)
     largest = [
-        AccountRows(accounts, least, most, rising, rising, of_accounts),
+        AccountRows(accounts, least, most, rising, rising, of_accounts, limits),
+        HoldRows([hold._replace(caller=str(row).ljust(128)) for row in range(ROWS_MAX)]),
         RequestRows(tx_ids, accounts, most, rising, bytes(ROWS_MAX)),
         EntryRows(rising, rising, rising),
         rows,
@@ -163,6 +180,20 @@ def with_settings(**fields):
     return sealed(pb.Block(accounts=pb.Accounts(settings=pb.Settings(**fields))))
 
 
+def with_velocity(limits, rows=(0,), counters=(1,)):
+    figures = dict.fromkeys(["amounts", "payments", "resets_ns", "first_holds"], counters)
+    velocity = pb.Velocity(rows=rows, limits=pb.Texts(distinct=[limits], places=[0]), **figures)
+    return sealed(pb.Block(accounts=pb.Accounts(velocity=velocity)))
+
+
+def test_each_field_of_a_hold_has_the_column_of_its_name():
+    hold = OpenHold("stay-4", "desk", *range(1, 10), counts_out=True, counts_in=False)
+    [block] = pb.Blocks.FromString(encode_block(HoldRows([hold]))).blocks
+    plurals = {"hold_id": "ids", "number": "numbers", "source": "sources", "target": "targets", "amount": "amounts"}
+    columns = {plurals.get(name, name): [value] for name, value in hold._asdict().items() if name != "caller"}
+    assert block.holds == pb.Holds(callers=pb.Texts(distinct=["desk"], places=[0]), **columns)
+
+
 def test_a_column_of_a_later_program_is_never_left_unread():
     with pytest.raises(StateNewer, match="column with the number 99"):
         list(decode_blocks(with_columns(pb.Column(number=99, rows=[0], numbers=[1]))))
@@ -176,6 +207,11 @@ def test_a_column_of_a_later_program_is_never_left_unread():
         (with_columns(pb.Column(number=9, rows=[0], texts=pb.Texts(places=[0]))), "a place without a text"),
         (with_settings(currencies=[2**16]), "leaves 16 bits"),
         (with_settings(states=pb.Texts(distinct=["ajar"], places=[0])), "unknown state of an account ajar"),
+        (with_velocity("out,year,0,5,"), "velocity limits that are not valid"),
+        (with_velocity("out,day,0,5,", counters=[1, 2]), "counters that do not fit their velocity limits"),
+        (with_velocity("out,day,0,5,", rows=[0, 1]), "velocity limits that do not fit their rows"),
+        (with_velocity("none", counters=[]), "velocity limits that do not fit their rows"),
+        (sealed(pb.Block(holds=pb.Holds(ids=["h"]))), "holds whose columns have different lengths"),
         (b"\xff\xff", "2 bytes that are not a valid SealedBlocks"),
         (b"\x0a\x02\x0a\xff", "2 bytes that are not a valid Block"),
         (sealed(pb.Block()), "unknown kind of block None"),

@@ -1,24 +1,42 @@
 """Transactions as a node reads them from a client and from its log, and their answers."""
 
+from itertools import cycle, islice, product
+
 import attrs
 import pytest
 
 from bankd.core.ledger.commands import Leg, SubmitTransactions, TransactionDone, TransactionsDone
 from bankd.core.ledger.leg_validation import validate_transactions
 from bankd.core.ledger.queries import GetTransfer
-from bankd.core.versions import TRANSACTIONS_SINCE, Versions
+from bankd.core.velocity import DIRECTIONS, PERIODS, Limit, LimitUse, pack_limits, unpack_limits
+from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE, Versions
 from bankd.errors import Code
 from bankd.pb import entry_pb2, ledger_pb2
-from bankd.types import BATCH_LEGS_MAX, LINEARIZABLE, NO_FLOOR, Currency, LegKind, Reason
+from bankd.types import (
+    BATCH_LEGS_MAX,
+    EXPIRES_IN_MS_MAX,
+    LABELS_MAX,
+    LINEARIZABLE,
+    NO_FLOOR,
+    VELOCITY_LIMITS_MAX,
+    Currency,
+    LegKind,
+    Reason,
+)
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.methods import Method
 from bankd.wire.reads import Read
 from bankd.wire.requests import decode_request
 from bankd.wire.responses import encode_response
-from bankd.wire.transactions import decode_transactions_done, encode_transactions_done, transactions_request
+from bankd.wire.transactions import (
+    decode_transactions,
+    decode_transactions_done,
+    encode_transactions_done,
+    transactions_request,
+)
 from tests.core.ledger.bank import Bank
-from tests.core.ledger.legs import check, currency, open_, pay, submit, transaction, update
+from tests.core.ledger.legs import capture, check, currency, hold, open_, pay, release, submit, transaction, update
 
 PAY = pay("ann", "shop", 1)
 EVERY_FIELD = transaction(
@@ -43,6 +61,23 @@ EVERY_FIELD = transaction(
     value_date="2026-11-30",
     labels={"order": "7"},
 )
+LIMITS = [
+    Limit("out", "day", 0),
+    Limit("out", "week", 1, 2, -720),
+    Limit("in", "day", count=0),
+    Limit("in", "month", 7),
+]
+OF_HOLDS = transaction(
+    "h",
+    hold("ann", "shop", 5, currency="EUR", up_to=True, expires_in_ms=EXPIRES_IN_MS_MAX, memo="own"),
+    hold("ann", "shop", 5, force=True, never_expires=True),
+    capture("h#1", "ann", "shop", 2, currency="EUR", keep_open=True, force=True),
+    capture("h#1", "ann", "shop"),
+    release("h#2", "ann", "shop", 1, currency="EUR"),
+    release("h#2", "ann", "shop"),
+    open_("bob", velocity=pack_limits(LIMITS)),
+    update("bob", velocity=pack_limits([])),
+)
 ORIGIN = entry_pb2.Origin(caller="till", unforced=["shop"]).SerializeToString()
 
 
@@ -55,10 +90,23 @@ def logged(write, version=TRANSACTIONS_SINCE):
     return command
 
 
-def test_the_leader_and_its_followers_read_what_the_client_sent_and_who_it_is():
-    write = decode(transactions_request([EVERY_FIELD]), origin=ORIGIN)
-    sent = attrs.evolve(EVERY_FIELD, legs=list(EVERY_FIELD.legs))
-    assert write.command == logged(write) == SubmitTransactions([sent], "till", frozenset({"shop"}))
+@pytest.mark.parametrize(
+    ("one", "version"), [(EVERY_FIELD, TRANSACTIONS_SINCE), (OF_HOLDS, HOLDS_SINCE)], ids=["7", "8"]
+)
+def test_the_leader_and_its_followers_read_what_the_client_sent_and_who_it_is(one, version):
+    write = decode(transactions_request([one]), Versions(version, HOLDS_SINCE), origin=ORIGIN)
+    sent = attrs.evolve(one, legs=list(one.legs))
+    assert write.command == logged(write, version) == SubmitTransactions([sent], "till", frozenset({"shop"}))
+
+
+def test_a_request_may_have_the_most_labels_and_limits_in_each_of_the_most_legs():
+    """It has many bytes below 32, by which requests with too many legs are refused unread."""
+    labels = {f"{number:x}": "x" for number in range(LABELS_MAX)}
+    limits = pack_limits([attrs.evolve(limit, amount=1, count=1, utc_offset_minutes=1) for limit in LIMITS])
+    texts = {"memo": "m", "reference": "r", "value_date": "2026-11-30"}
+    settings = {"floor": 1, "ceiling": 1, "state": "open", "account_labels": labels, "velocity": limits}
+    one = transaction("t", open_("a", currency="EUR", exist_ok=True, **settings, **texts), labels=labels, **texts)
+    assert decode(transactions_request([one] * BATCH_LEGS_MAX)).command.leg_count == BATCH_LEGS_MAX
 
 
 @pytest.mark.parametrize(("version", "optional"), [(6, {}), (7, {"caller": ["till"]})])
@@ -79,6 +127,15 @@ def test_transactions_are_refused_before_version_7(versions, reason):
     assert decode(transactions_request([EVERY_FIELD]), Versions(*versions)).reason == reason
 
 
+@pytest.mark.parametrize(
+    ("leg", "needs"),
+    [(PAY, 7), (hold("ann", "shop", 1), 8), (update("ann", velocity="none"), 8)],
+)
+def test_a_cluster_of_version_6_names_the_version_that_the_legs_need(leg, needs):
+    refusal = decode(transactions_request([transaction("t", PAY, leg)]), Versions(6, 8))
+    assert f"needs cluster version {needs}, and this cluster has version 6" in refusal.message
+
+
 def test_a_field_that_the_node_does_not_know_refuses_the_request():
     request = transactions_request([transaction("t", PAY)])
     request.transactions[0].legs[0].transfer.MergeFromString(b"\xf8\x01\x01")
@@ -93,16 +150,29 @@ def test_too_many_transactions_or_legs_are_refused_before_they_are_read(body):
     assert (refusal.reason, refusal.metadata["limit"]) == ("BATCH_TOO_LARGE", str(BATCH_LEGS_MAX))
 
 
+@pytest.mark.parametrize("limits", [VELOCITY_LIMITS_MAX + 1, 10_000])
+def test_too_many_velocity_limits_are_refused_after_one_too_many_was_read(limits):
+    """Reading all that fit into a request would stop the node for half a second."""
+    request = ledger_pb2.SubmitTransactionsRequest()
+    leg = request.transactions.add(tx_id="t").legs.add(update={"account": "ann"})
+    for direction, period in islice(cycle(product(DIRECTIONS, PERIODS)), limits):
+        leg.update.velocity.limits.add(direction=direction, period=period, count=1)
+    assert decode(request).reason == "VELOCITY_INVALID"
+    [read] = decode_transactions(request).transactions[0].legs
+    assert len(unpack_limits(read.values["velocity"])) == VELOCITY_LIMITS_MAX + 1
+
+
 def test_a_leg_without_a_kind_is_refused():
     request = ledger_pb2.SubmitTransactionsRequest(transactions=[{"tx_id": "t", "legs": [{"memo": "m"}]}])
-    assert decode(request).message == "a leg must have one of the kinds transfer, open, update, check, currency"
+    kinds = "transfer, open, update, check, currency, hold, capture, release, close_period"
+    assert decode(request).message == f"a leg must have one of the kinds {kinds}"
 
 
 @pytest.mark.parametrize(
     ("leg", "reason", "words"),
     [
         (pay("ann", "shop", 0), "AMOUNT_NOT_POSITIVE", "amount must be 1"),
-        (pay("ann", "ann", 1), "SAME_ACCOUNT", "two different accounts"),
+        (pay("ann", "ann", 1), "SAME_ACCOUNT", "a transfer needs two different accounts"),
         (pay("@opening", "ann", 1), "SYSTEM_ACCOUNT", "belongs to the system"),
         (update("@opening", floor=1), "SYSTEM_ACCOUNT", "belongs to the system"),
         (open_(""), "ACCOUNT_ID_INVALID", "1 to 128 bytes"),
@@ -123,6 +193,30 @@ def test_a_leg_without_a_kind_is_refused():
         (open_("ann", account_labels={"a": "b\x1ec\x1fd"}), "ACCOUNT_LABELS_INVALID", "control characters"),
         (open_("ann", account_labels={"a": "é" * 256}), "ACCOUNT_LABELS_INVALID", "512 bytes"),
         (open_("ann", account_labels=dict.fromkeys("abcdefghijklmnopq", "x")), "ACCOUNT_LABELS_INVALID", "16 pairs"),
+        (hold("ann", "shop", 0), "AMOUNT_NOT_POSITIVE", "amount must be 1"),
+        (hold("ann", "ann", 1), "SAME_ACCOUNT", "a hold needs two different accounts"),
+        (hold("@opening", "ann", 1), "SYSTEM_ACCOUNT", "belongs to the system"),
+        (hold("ann", "shop", 1, up_to=True, force=True), "LEG_INVALID", "up_to cannot be combined"),
+        (hold("ann", "shop", 1, expires_in_ms=0), "LEG_INVALID", "set never_expires"),
+        (hold("ann", "shop", 1, expires_in_ms=1, never_expires=True), "LEG_INVALID", "not both"),
+        (hold("ann", "shop", 1, expires_in_ms=EXPIRES_IN_MS_MAX + 1), "EXPIRES_IN_MS_INVALID", str(EXPIRES_IN_MS_MAX)),
+        (Leg(LegKind.CAPTURE, "ann", "shop", 1), "LEG_INVALID", "must name its hold"),
+        (capture("h", "ann", "shop", 0), "AMOUNT_NOT_POSITIVE", "amount must be 1"),
+        (capture("h", "ann", "shop", 1, rest=True), "LEG_INVALID", "an amount or rest"),
+        (capture("h", "ann", "shop", keep_open=True), "LEG_INVALID", "keep_open needs an amount"),
+        (release("h" * 129, "ann", "shop"), "HOLD_INVALID", "128 bytes"),
+        (release("h", "ann", "shop", force=True), "LEG_INVALID", "has no field force"),
+        *[
+            (update("ann", velocity=pack_limits(limits)), "VELOCITY_INVALID", "at most 4 limits")
+            for limits in (
+                [*LIMITS, Limit("out", "month", 1)],
+                [Limit("out", "day", 1), Limit("out", "day", count=1)],
+                [Limit("out", "day")],
+                [Limit("out", "day", -1)],
+                [Limit("out", "year", 1)],
+                [Limit("out", "day", 1, utc_offset_minutes=841)],
+            )
+        ],
         (update("ann"), "LEG_INVALID", "an update must name"),
         (check("ann"), "LEG_INVALID", "a check must name"),
         (currency("JPY", 10), "EXPONENT_INVALID", "0 to 9"),
@@ -156,6 +250,7 @@ def test_a_transaction_has_limits_on_its_legs_and_its_id(tx_id, legs, reason):
 def test_a_client_reads_the_outcomes_that_the_node_wrote():
     refused = [TransactionDone(reason, 5, 6, 2, -1, ("ghost",), repeated=True) for reason in list(Reason)[1:]]
     others = [TransactionDone(Reason.OK, 1, 2, amounts=(0, 7)), TransactionDone(None, 3, 4, 1, differs=("amount",))]
+    others.append(TransactionDone(Reason.VELOCITY_EXCEEDED, 1, 2, 1, exceeded=LimitUse(LIMITS[1], 1, 0, 2**64 - 1)))
     done = TransactionsDone(refused + others, (Currency("JPY", 0),))
     assert decode_transactions_done(encode_transactions_done(done), len(done.outcomes)) == done
 

@@ -21,6 +21,8 @@ SNAPSHOT_SUFFIXES: Final = (SNAPSHOT_SUFFIX, STATE_SUFFIX)
 HISTORY_SUFFIX: Final = ".rows"
 REQUESTS_SUFFIX: Final = ".requests"  # of a history file with requests to open an account
 IDS_SUFFIX: Final = ".ids"  # of a segment of the id index
+# Of a segment of the index by reference. Programs without that index take it for an unused segment, and delete it.
+REFERENCES_SUFFIX: Final = f".references{IDS_SUFFIX}"
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file
 

@@ -9,30 +9,34 @@ refused, and its message names the last process that held the exclusive lock.
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from bankd.errors import DataDirLocked, DataDirUnusable
 from bankd.file_errors import explain
-from bankd.os_files import lock_file
+from bankd.os_files import lock_file, sync_directory, unlock_file
 from bankd.storage.files.file_names import LOCK
 
 CHECK_ALL: Final = "check the path, its owner and its mode"
+STOP_THE_OTHER: Final = ": stop that one, or use another directory"
 
 
 class OsLock:
     """A lock that is held. See `Disk.lock`."""
 
-    def __init__(self, directory: Path) -> None:
-        """Take the lock of `directory`, which is made if it is missing.
+    def __init__(self, directory: Path, advice: str = STOP_THE_OTHER) -> None:
+        """Take the lock of `directory`, which is made if it is missing. `advice` ends the message of DataDirLocked.
 
         Raises:
           DataDirLocked: another process holds the lock. The message names its pid.
           DataDirUnusable: the directory or the lock file cannot be created or locked.
         """
         try:
+            new_parents = [parent for parent in directory.parents if not os.path.exists(parent)]
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for parent in new_parents:  # A power loss could take them, with all that they hold.
+                sync_directory(parent.parent)
             descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except FileExistsError as error:
             raise DataDirUnusable(
@@ -43,8 +47,9 @@ class OsLock:
             where = "" if error.filename == str(directory) else f"{error.filename}: "
             raise DataDirUnusable(f"the data directory {directory} cannot be used: {where}{why}") from error
         self._descriptor: int | None = descriptor
+        self._process = os.getpid()
         try:
-            _flock(descriptor, directory, ": stop that one, or use another directory", shared=False)
+            _flock(descriptor, directory, advice, shared=False)
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         except BaseException as error:
@@ -54,10 +59,17 @@ class OsLock:
             raise
 
     def close(self) -> None:
-        """Release the lock. Calling this again does nothing."""
-        if self._descriptor is not None:
-            os.close(self._descriptor)
-            self._descriptor = None
+        """Release the lock. Calling this again does nothing.
+
+        A forked child shares the lock until it closes its copy. So the process that took the lock releases it for both,
+        and a child only closes its copy.
+        """
+        descriptor, self._descriptor = self._descriptor, None
+        if descriptor is not None:
+            if self._process == os.getpid():
+                with suppress(OSError):
+                    unlock_file(descriptor)
+            os.close(descriptor)
 
 
 @contextmanager

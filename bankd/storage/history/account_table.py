@@ -1,7 +1,7 @@
 """Build the account table of a history file: the rows in which each account took part, and its balance after each.
 
-numpy builds it in a thread, in about 0.1 s for 262,144 rows, and lets the event loop run meanwhile. format.py defines
-the layout, and reads it without numpy.
+numpy builds it in a thread, and lets the event loop run meanwhile. format.py defines the layout, and reads it without
+numpy.
 
 Limits: rows and account numbers have 32 bits.
 """
@@ -83,13 +83,22 @@ class AccountColumns:
         sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
         accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
         del sides
-        places = accounts.argsort(kind="stable")[np.count_nonzero(accounts == NO_ACCOUNT) :].astype(np.uint32)
+        places = _stable_order(accounts)[np.count_nonzero(accounts == NO_ACCOUNT) :]
         has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
         moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]
         np.negative(moved, out=moved, where=places & 1 == 0)
         # The running sum may overflow 64 bits. It wraps around, so the differences between its values are
         # still correct.
         return accounts[places], (places >> 1) + np.uint32(first_row), moved.cumsum(out=moved)
+
+
+def _stable_order(values: npt.NDArray[np.uint32]) -> npt.NDArray[np.uint32]:
+    """Return what a stable `argsort` does. Sorting each value with its place, as one number, is much faster."""
+    keys = values.astype(np.uint64)
+    keys <<= np.uint64(32)
+    keys |= np.arange(len(values), dtype=np.uint32)
+    keys.sort()
+    return keys.astype(np.uint32)  # the lower halves
 
 
 def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[Any]) -> Iterator[EncodedPage]:
@@ -101,8 +110,9 @@ def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[A
         yield EncodedPage(data, int(own[0]), int(rows[begin]))
 
 
-def encode_array(values: npt.NDArray[Any]) -> bytes:
-    """Encode an array to the same bytes as `columns.encode_numbers`."""
+def encode_array(column: npt.ArrayLike) -> bytes:
+    """Encode an array that is not empty to the same bytes as `columns.encode_numbers`."""
+    values = np.asarray(column)
     least = values.min()
     head, width = pack_numbers_head(len(values), int(least), int(values.max()))
     # A difference may pass 63 bits. It wraps around, and is right as an unsigned number.

@@ -25,6 +25,7 @@ classes are not frozen, because that would double the time to create one.
 import re
 import sys
 from array import array
+from binascii import unhexlify
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate, pairwise
@@ -44,6 +45,8 @@ _CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
     8: "Q",
 }  # The type codes of `array`, by the size of a value in bytes.
 _UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+_UUID_SHAPE: Final = b"00000000-0000-0000-0000-000000000000 "
+_DIGITS_TO_ZEROS: Final = bytes.maketrans(b"0123456789abcdef", b"0" * 16)
 _UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36
 _DASHES: Final = (8, 13, 18, 23)
@@ -220,7 +223,7 @@ def encode_bitmap(rows: Iterable[int]) -> bytes:
 
 
 def encode_ids(ids: Sequence[str]) -> bytes:
-    uuids = _uuid_bytes(ids)
+    uuids = _uuid_bytes(ids) if ids else b""
     if uuids is not None:
         return encode_numbers(()) + encode_texts(()) + _BYTES.pack(len(uuids)) + uuids
     places = [place for place, id_ in enumerate(ids) if not _UUID.fullmatch(id_)]
@@ -232,19 +235,12 @@ def encode_ids(ids: Sequence[str]) -> bytes:
 def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
     """Return the bytes of the ids if all are canonical UUIDs, and otherwise None.
 
-    This takes a fifth of the time of checking each id separately.
+    This is many times faster than checking each id separately.
     """
-    if set(map(len, ids)) != {_UUID_LETTERS}:
+    letters = " ".join(ids).encode() + b" "
+    if letters.translate(_DIGITS_TO_ZEROS) != _UUID_SHAPE * len(ids):
         return None
-    letters = "".join(ids)
-    digits = letters.replace("-", "")
-    if any(letters[at::_UUID_LETTERS] != "-" * len(ids) for at in _DASHES):
-        return None
-    try:
-        data = bytes.fromhex(digits)
-    except ValueError:
-        return None
-    return data if data.hex() == digits and len(data) == len(ids) * _UUID_BYTES else None
+    return unhexlify(letters.translate(None, b"- "))
 
 
 def _uuids(data: bytes) -> list[str]:

@@ -17,7 +17,7 @@ from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
 
 FORMATS: Final = (1, 2)  # another one needs a new cluster version: all nodes must be able to write the same files
 MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
-BLOCK_BYTES_MAX: Final = 1280 << 10  # with the longest values in all columns it has 1.2 MB
+BLOCK_BYTES_MAX: Final = 1792 << 10  # with the longest values in all columns it has 1.6 MB
 DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
 PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
 _END_MAGIC: Final = b"HISTEND\n"

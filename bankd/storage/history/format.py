@@ -19,8 +19,9 @@ The module `columns` encodes each column, and `directory` the head, the director
 the bank's first one. The content id is a BLAKE2b hash of all bytes.
 
 Format 2 extends format 1 by what came with cluster version 7: negative numbers, the reasons after the first five, and
-numbered columns. A file has format 1 whenever its content fits it. The cluster version must not choose the format,
-because one node may write a file before the version is raised, and another node the same file afterwards.
+numbered columns. Later versions only add columns and reasons to it. A file has format 1 whenever its content fits it.
+The cluster version must not choose the format, because one node may write a file before the version is raised, and
+another node the same file afterwards.
 
 A file of requests to open an account has another magic and other blocks (`encode_requests`). It has no times and no
 table.
@@ -33,17 +34,16 @@ import hashlib
 import re
 from array import array
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import STORED, Column, Kind
+from bankd.core.columns import FIXED, NUMBERED, Column, Kind
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.storage.files.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
 from bankd.storage.history.columns import (
     Bitmap,
@@ -65,9 +65,6 @@ SUFFIXES: Final[Mapping[RowKind, str]] = {RowKind.TRANSFERS: HISTORY_SUFFIX, Row
 CONTENT_ID_BYTES: Final = 16
 PAGE_ENTRIES: Final = 1024  # of the table by account: a page has about 10 KB
 
-# Every block has the columns of format 1, even if they are empty. Each later one is there only if a row has a value.
-_ALWAYS: Final = tuple(column for column in STORED.values() if column.since < TRANSACTIONS_SINCE)
-_NUMBERED: Final = {column.number: column for column in STORED.values() if column not in _ALWAYS}
 _REASONS: Final = {reason.value: (reason, reason.status) for reason in Reason}
 _OK: Final = int(Reason.OK)
 _NAME: Final = re.compile(rf"\d{{10}}-([0-9a-f]{{32}})(?:{'|'.join(map(re.escape, SUFFIXES.values()))})", re.ASCII)
@@ -100,14 +97,18 @@ def fits_format_1(rows: TransferRows) -> bool:
 
 
 def _numbered_columns(rows: TransferRows) -> list[Column]:
-    return [column for column in _NUMBERED.values() if rows.optional.get(column.name)]
+    return [column for column in NUMBERED.values() if rows.optional.get(column.name)]
 
 
-def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
+def encode_block(
+    entries: EntryRows, rows: TransferRows, encode_column: Callable[[Sequence[int]], bytes] = encode_numbers
+) -> bytes:
     """Encode a block. `entries` has the runs of these rows, and the first run begins with the first row.
 
     If rows have values in numbered columns, the block ends with the numbers of these columns, and then for each a
     bitmap of its rows and their values. So a block that fits format 1 has the same bytes in both formats.
+
+    `encode_column` may be a faster `encode_numbers`. It gets the arrays that have a number for each row.
     """
     unknown = [id_ for pair in rows.unknown_pairs for id_ in pair]
     columns = [
@@ -115,14 +116,11 @@ def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
         encode_numbers(entries.indexes),
         encode_numbers(entries.times),
         encode_ids(rows.ids),
-        encode_numbers(rows.sources),
-        encode_numbers(rows.targets),
-        encode_numbers(rows.amounts),
-        encode_numbers(rows.statuses),
+        *map(encode_column, (rows.sources, rows.targets, rows.amounts, array("B", rows.statuses))),
         encode_numbers(rows.available),
         encode_texts(unknown),
     ]
-    for column in _ALWAYS:
+    for column in FIXED:
         values = rows.optional.get(column.name, {})
         encode = encode_ids if column.kind is Kind.ID else encode_texts
         columns += (encode_numbers(list(values)), encode(list(values.values())))
@@ -135,7 +133,7 @@ def encode_block(entries: EntryRows, rows: TransferRows) -> bytes:
 def _encode_numbered(column: Column, values: Mapping[int, Any]) -> bytes:
     if column.kind is Kind.FLAG:
         return encode_bitmap(values)
-    encode = encode_numbers if column.kind.is_number else encode_repeated
+    encode = encode_numbers if column.kind.is_number else encode_ids if column.kind is Kind.ID else encode_repeated
     return encode_bitmap(values) + encode(list(values.values()))
 
 
@@ -259,15 +257,15 @@ def decode_block(data: bytes, first_row: int) -> HistoryBlock:
 
 def _decode_optional(reader: ColumnReader) -> dict[str, SparseColumn]:
     optional = {}
-    for column in _ALWAYS:
+    for column in FIXED:
         places, values = reader.numbers(), reader.ids() if column.kind is Kind.ID else reader.texts()
         _require(places.count == len(values), "texts")
         if places.count:
             optional[column.name] = SparseColumn(places, values)
     for number in reader.numbers().values() if reader.has_more else ():
-        if number not in _NUMBERED:
+        if number not in NUMBERED:
             raise ValueError(f"a block with the column {number}, which this program does not know")
-        optional[_NUMBERED[number].name] = _decode_numbered(reader, _NUMBERED[number].kind)
+        optional[NUMBERED[number].name] = _decode_numbered(reader, NUMBERED[number].kind)
     return optional
 
 
@@ -275,7 +273,7 @@ def _decode_numbered(reader: ColumnReader, kind: Kind) -> SparseColumn:
     places = reader.bitmap()
     if kind is Kind.FLAG:
         return SparseColumn(places, Flags(len(places)))
-    values = reader.numbers(signed=True) if kind.is_number else reader.repeated()
+    values = reader.numbers(signed=True) if kind.is_number else reader.ids() if kind is Kind.ID else reader.repeated()
     _require(len(places) == len(values), "values")
     return SparseColumn(places, values)
 

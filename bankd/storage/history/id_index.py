@@ -13,6 +13,8 @@ filters grows just as slowly.
 One thread changes the list of segments and reads them, while the event loop calls `in_doubt`. That is safe, because the
 list is replaced as a whole.
 
+The same segments find the reversals of a transfer, and the rows that changed a hold (id_table.py).
+
 Limits: row numbers have 32 bits. The filters take 3 bytes per id at first, and less than 2 beyond 45 million
 ids (`filter_bits`).
 """
@@ -63,12 +65,13 @@ def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
         segments = segments[count:]
 
 
-@attrs.define(eq=False)
+@attrs.define
 class Found:
-    """The result of a lookup: the rows that may have the id, and the amounts of its reversals by their rows."""
+    """The result of a lookup: the rows that may have the id, and the later rows that refer to it."""
 
     rows: list[int] = attrs.field(factory=list)
-    reversals: dict[int, int] = attrs.field(factory=dict)
+    reversals: dict[int, int] = attrs.field(factory=dict)  # their amounts, by row
+    hold_changes: list[int] = attrs.field(factory=list)  # the rows that captured, released or expired it
 
 
 @attrs.define(eq=False)
@@ -126,9 +129,11 @@ class IdIndex:
             for segment, _, hashes in look_ups:
                 segment.read_ahead(hashes)
         for segment, places, hashes in look_ups:
-            for place, (rows, reversals) in zip(places, segment.find(hashes), strict=True):
+            for place, (rows, links) in zip(places, segment.find(hashes), strict=True):
                 found[place].rows += [row for row in rows if row < end_row]
-                found[place].reversals.update({row: amount for row, amount in reversals if row < end_row})
+                if links:
+                    found[place].reversals.update({row: amount for row, amount in links if amount and row < end_row})
+                    found[place].hold_changes += [row for row, amount in links if not amount and row < end_row]
         return found
 
     def rows_with_equal_hashes(self) -> Iterator[list[int]]:

@@ -1,4 +1,4 @@
-"""Write and read the segments of the id index.
+"""Write and read the segments of the id index, and of the index by reference (reference_index.py).
 
 A segment is a file with the id table of some history files (id_table.py), and a Bloom filter (id_filter.py).
 
@@ -12,10 +12,12 @@ piece of the filter. So a merge takes the memory of one part, however large the 
                u32 CRC32C of each
     footer     u32 bytes of the directory · u32 its CRC32C
 
-    bucket     u32 how many reversals · their records · the records of ids
+    bucket     u32 how many links · their records · the records of ids
 
 A segment is never sent to other nodes, and is rebuilt if it is deleted. It holds nothing that is specific to a cluster,
 so a restored node can copy it. Its file is called `<first file>-<last file><suffix of these files>.ids`.
+
+A segment of references has no links, the pieces of its filter are empty, and its name ends in `.references.ids`.
 """
 
 import re
@@ -32,10 +34,10 @@ from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.errors import DiskFailed
-from bankd.storage.files.file_names import IDS_SUFFIX
+from bankd.storage.files.file_names import IDS_SUFFIX, REFERENCES_SUFFIX
 from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES
 from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
-from bankd.storage.history.id_table import ID, REVERSAL, UUID_LETTERS, Table, edges
+from bankd.storage.history.id_table import ID, LINK, UUID_LETTERS, Table, edges, short_hashes
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
 BUCKET_RECORDS_MIN: Final = 256
@@ -48,7 +50,7 @@ _FILE: Final = Struct(f"<{CONTENT_ID_BYTES}sQ")
 _FOOTER: Final = Struct("<II")
 _COUNT: Final = Struct("<I")
 _ID: Final = Struct("<8xI")
-_REVERSAL: Final = Struct("<16xIq")
+_LINK: Final = Struct("<16xIq")
 
 
 class SegmentUnusable(Exception):
@@ -93,6 +95,7 @@ class Contents:
     end_row: int
     records: int
     greatest: str
+    of_references: bool = False
 
     @classmethod
     def joined(cls, following: Sequence["Contents"]) -> "Contents":
@@ -102,12 +105,17 @@ class Contents:
             following[-1].end_row,
             sum(one.records for one in following),
             max(one.greatest for one in following),
+            following[0].of_references,
         )
 
     @property
     def name(self) -> str:
-        first, last = self.files[0], self.files[-1]
-        return f"{first.number:010}-{last.number:010}{SUFFIXES[first.kind]}{IDS_SUFFIX}"
+        return segment_name(self.files, of_references=self.of_references)
+
+
+def segment_name(files: Sequence[HistoryFile], *, of_references: bool) -> str:
+    suffix = REFERENCES_SUFFIX if of_references else SUFFIXES[files[0].kind] + IDS_SUFFIX
+    return f"{files[0].number:010}-{files[-1].number:010}{suffix}"
 
 
 def names_from(file: HistoryFile, names: Sequence[str]) -> list[str]:
@@ -134,7 +142,7 @@ def _buckets_of(records: int) -> int:
 def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: int) -> Iterator[bytes]:
     """Merge the sources into the bytes of a segment, and yield them part by part.
 
-    `filter_bits` is the number of bits per record. Raises SegmentUnusable if a source cannot be read.
+    `filter_bits` are the bits per record, or 0 for no filter. Raises SegmentUnusable if a source cannot be read.
     """
     buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
     filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
@@ -142,7 +150,7 @@ def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: i
     for number in range(parts):
         table = Table.merged([source.part(number, parts) for source in sources])
         blocks = _encode_buckets(table, number * buckets // parts, buckets // parts, buckets)
-        blocks.append(encode_part(table.hashes(), number, parts, filter_blocks))
+        blocks.append(encode_part(table.hashes(), number, parts, filter_blocks) if filter_bits else b"")
         sizes.extend(map(len, blocks))
         crcs.extend(map(crc32c, blocks))
         yield b"".join(blocks)
@@ -159,13 +167,13 @@ def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: i
 
 
 def _encode_buckets(table: Table, first: int, count: int, buckets: int) -> list[bytes]:
-    ids, reversals = table.ids.tobytes(), table.reversals.tobytes()
-    id_edges, reversal_edges = (edges(records, first, count, buckets) for records in (table.ids, table.reversals))
+    ids, links = table.ids.tobytes(), table.links.tobytes()
+    id_edges, link_edges = (edges(records, first, count, buckets) for records in (table.ids, table.links))
     return [
         _COUNT.pack(behind - first)
-        + reversals[first * REVERSAL.itemsize : behind * REVERSAL.itemsize]
+        + links[first * LINK.itemsize : behind * LINK.itemsize]
         + ids[begin * ID.itemsize : end * ID.itemsize]
-        for (begin, end), (first, behind) in zip(pairwise(id_edges), pairwise(reversal_edges), strict=True)
+        for (begin, end), (first, behind) in zip(pairwise(id_edges), pairwise(link_edges), strict=True)
     ]
 
 
@@ -176,7 +184,9 @@ class Segment:
     any id may be in the segment.
     """
 
-    def __init__(self, open_file: Callable[[], OpenFile], kind: RowKind, first_number: int) -> None:
+    def __init__(
+        self, open_file: Callable[[], OpenFile], kind: RowKind, first_number: int, *, of_references: bool = False
+    ) -> None:
         """Read the directory. The segment begins with the history file of this kind and number."""
         self.filter: Filter | None = None
         self.has_failed = False
@@ -192,12 +202,18 @@ class Segment:
         at = _HEAD.size + count * _FILE.size
         listed = enumerate(_FILE.iter_unpack(directory[_HEAD.size : at]), first_number)
         files = tuple([HistoryFile(content_id, size, number, kind) for number, (content_id, size) in listed])
-        self.contents: Final = Contents(files, first_row, end_row, records, greatest.rstrip(b"\0").decode())
+        greatest = greatest.rstrip(b"\0").decode()
+        self.contents: Final = Contents(files, first_row, end_row, records, greatest, of_references)
         self._name = self.contents.name
         self._part_buckets = min(self._buckets, PART_BUCKETS)
         blocks = self._buckets + self._buckets // self._part_buckets
         self._ends = np.frombuffer(directory, "<u8", blocks, at)
         self._crcs = np.frombuffer(directory, "<u4", blocks, at + 8 * blocks)
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of its records and its filter."""
+        return int(self._ends[-1])
 
     def load_filter(self) -> None:
         filter_, at = Filter(self._filter_blocks), 0
@@ -216,14 +232,22 @@ class Segment:
                 file.read_ahead(int(self._ends[number]) - begin, begin)
 
     def find(self, long_hashes: Sequence[bytes]) -> list[tuple[list[int], list[tuple[int, int]]]]:
-        """Return for each hash the rows that may have its id, and the rows and amounts of the reversals of that id."""
+        """Return for each hash the rows that may have its id, and the rows and amounts of the links to that id."""
         found = []
         with self._opened() as file:
             for hash_ in long_hashes:
                 number = self._block_with(hash_)
-                reversals, ids = _split(self._read(file, number, number + 1)[0])
-                found.append(([row for (row,) in _records(ids, hash_[:8], _ID)], _records(reversals, hash_, _REVERSAL)))
+                links, ids = _split(self._read(file, number, number + 1)[0])
+                found.append(([row for (row,) in _records(ids, hash_[:8], _ID)], _records(links, hash_, _LINK)))
         return found
+
+    def rows_with(self, long_hash: bytes) -> list[int]:
+        """Return the rows of all records with this hash. Unlike `find`, it is also fast if there are many thousands."""
+        number = self._block_with(long_hash)
+        with self._opened() as file:
+            records = np.frombuffer(_split(self._read(file, number, number + 1)[0])[1], ID)
+        rows: list[int] = records["row"][records["hash"] == short_hashes(long_hash)[0]].tolist()
+        return rows
 
     def part(self, number: int, parts: int) -> Table:
         """Divide all hashes into `parts` equal ranges, a power of two, and read the records in range `number`."""
@@ -231,8 +255,8 @@ class Segment:
         with self._opened() as file:
             blocks = self._read(file, self._block_of(first), self._block_of(last) + 1)
         buckets = [_split(blocks[self._block_of(one) - self._block_of(first)]) for one in range(first, last + 1)]
-        reversals, ids = (b"".join(column) for column in zip(*buckets, strict=True))
-        table = Table(np.frombuffer(ids, ID), np.frombuffer(reversals, REVERSAL))
+        links, ids = (b"".join(column) for column in zip(*buckets, strict=True))
+        table = Table(np.frombuffer(ids, ID), np.frombuffer(links, LINK))
         return table if parts <= self._buckets else table.part(number, parts)
 
     def _block_of(self, bucket: int) -> int:
@@ -276,8 +300,8 @@ def _read_directory(file: OpenFile) -> bytes:
 
 
 def _split(bucket: bytes) -> tuple[bytes, bytes]:
-    """Return the records of reversals, and those of ids."""
-    end = _COUNT.size + _COUNT.unpack_from(bucket)[0] * REVERSAL.itemsize
+    """Return the records of links, and those of ids."""
+    end = _COUNT.size + _COUNT.unpack_from(bucket)[0] * LINK.itemsize
     return bucket[_COUNT.size : end], bucket[end:]
 
 

@@ -3,11 +3,14 @@
 The segments of the id index are written from such tables (id_segment.py).
 
 The record of an id holds a 64-bit hash and the id's row. So the table never misses an id,
-and returns a wrong row once in 2**64 / rows lookups.
+and returns a wrong row once in 2**64 / rows lookups. A row without an id has no such record.
 
-A reversal that took effect has a second record, with its amount, under the id that it reverses. So the ledger learns
-how much of a transfer was returned without reading its reversals, of which there may be a hundred. A collision here
-would move money, and would do so differently on nodes that have other rows in memory. So these hashes have 128 bits.
+A row that took effect and refers to an earlier one has a *link*: a record under the id of that earlier row.
+- The link of a reversal has its amount. So the ledger learns how much of a transfer was returned without reading its
+  reversals, of which there may be a hundred. A collision here would move money, and would do so differently on nodes
+  that have other rows in memory. So the hashes of links have 128 bits.
+- The link of a capture, a release or an expiry has the amount 0, which no reversal has. So the lookup that finds a hold
+  also finds all rows that changed it.
 
 numpy sorts and merges in a thread, and lets the event loop run meanwhile. The same work in plain Python would stall the
 loop for seconds.
@@ -16,7 +19,8 @@ Limits: the hash has no secret key. Clients could make ids with equal short hash
 pair. That costs a disk read, but no id is ever confused with another one.
 """
 
-from collections.abc import Sequence
+from array import array
+from collections.abc import Mapping, Sequence
 from hashlib import blake2s
 from typing import Final
 
@@ -30,7 +34,8 @@ from bankd.types import TransferStatus
 
 HASH_BYTES: Final = 16  # of a long hash; its first half is the short one
 ID: Final = np.dtype([("hash", "<u8"), ("row", "<u4")])
-REVERSAL: Final = np.dtype([("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")])
+LINK: Final = np.dtype([("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")])
+LINKING_COLUMNS: Final = ("reverses", "hold")
 UUID_LETTERS: Final = 36
 _HASHER: Final = blake2s(digest_size=HASH_BYTES)
 _OK: Final = int(TransferStatus.COMMITTED_OK)
@@ -64,25 +69,25 @@ def all_rise(ids: Sequence[str]) -> bool:
 
 @attrs.frozen(eq=False)
 class Table:
-    """Records of ids and of reversals, each sorted by hash."""
+    """Records of ids and of links, each sorted by hash."""
 
     ids: Records
-    reversals: Records
+    links: Records
 
     @classmethod
     def merged(cls, tables: Sequence["Table"]) -> "Table":
         if len(tables) == 1:
             return tables[0]
-        ids, reversals = [table.ids for table in tables], [table.reversals for table in tables]
-        return cls(_sorted(_joined(ids)), _sorted(_joined(reversals)))
+        ids, links = [table.ids for table in tables], [table.links for table in tables]
+        return cls(_sorted(_joined(ids)), _sorted(_joined(links)))
 
     def part(self, number: int, parts: int) -> "Table":
         """Divide all hashes into `parts` equal ranges, a power of two, and return the records in range `number`."""
-        ids, reversals = (edges(records, number, 1, parts) for records in (self.ids, self.reversals))
-        return Table(self.ids[slice(*ids)], self.reversals[slice(*reversals)])
+        ids, links = (edges(records, number, 1, parts) for records in (self.ids, self.links))
+        return Table(self.ids[slice(*ids)], self.links[slice(*links)])
 
     def hashes(self) -> Hashes:
-        return np.concatenate((self.ids["hash"], self.reversals["hash"]))
+        return np.concatenate((self.ids["hash"], self.links["hash"]))
 
 
 def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
@@ -109,29 +114,36 @@ def _sorted(records: Records) -> Records:
 class TableBuilder:
     """Collects the ids of one history file, block by block.
 
-    `greatest` is the greatest UUIDv7 among these ids and the ids that they reverse.
+    `greatest` is the greatest UUIDv7 among these ids and the ids that their rows link to.
     """
 
     first_row: int
     end_row: int = attrs.field(init=False, default=attrs.Factory(lambda own: own.first_row, takes_self=True))
     greatest: str = attrs.field(init=False, default="")
     _hashes: list[bytes] = attrs.field(init=False, factory=list)  # short ones
-    _originals: list[bytes] = attrs.field(init=False, factory=list)  # long hashes
-    _reversal_rows: list[int] = attrs.field(init=False, factory=list)
-    _amounts: list[int] = attrs.field(init=False, factory=list)
+    _rows_without_id: list[int] = attrs.field(init=False, factory=list)  # counted from `first_row`
+    _link_hashes: list[bytes] = attrs.field(init=False, factory=list)  # long ones
+    _link_rows: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
+    _link_amounts: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
 
     def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
         """Add the ids of the next rows; 512 take about 0.5 ms.
 
-        If the rows may include reversals, pass them as `rows`.
+        If the rows may have values in LINKING_COLUMNS, pass them as `rows`.
         """
+        if not all(ids):
+            self._rows_without_id += [row for row, id_ in enumerate(ids, self.end_row - self.first_row) if not id_]
         self._hashes.append(short_hashes(self._hash(ids)).tobytes())
-        if rows is not None and rows.reverses:
-            places = [place for place in rows.reverses if rows.statuses[place] == _OK]
-            self._originals.append(self._hash([rows.reverses[place] for place in places]))
-            self._reversal_rows += [self.end_row + place for place in places]
-            self._amounts += [rows.amounts[place] for place in places]
+        if rows is not None:
+            self._link(rows, rows.reverses, rows.amounts)
+            self._link(rows, rows.optional.get("hold", {}), bytes(len(ids)))
         self.end_row += len(ids)
+
+    def _link(self, rows: TransferRows, earlier_ids: Mapping[int, str], amounts: Sequence[int]) -> None:
+        if places := [place for place in earlier_ids if rows.statuses[place] == _OK]:
+            self._link_hashes.append(self._hash([earlier_ids[place] for place in places]))
+            self._link_rows.extend([self.end_row + place for place in places])
+            self._link_amounts.extend([amounts[place] for place in places])
 
     def _hash(self, ids: Sequence[str]) -> bytes:
         rising = ids if all_rise(ids) else [id_ for id_ in ids if id_[14:15] == "7" and all_rise((id_,))]
@@ -143,7 +155,9 @@ class TableBuilder:
         ids = np.empty(self.end_row - self.first_row, ID)
         ids["hash"] = np.frombuffer(b"".join(self._hashes), "<u8")
         ids["row"] = np.arange(self.first_row, self.end_row)
-        reversals, halves = np.empty(len(self._amounts), REVERSAL), np.frombuffer(b"".join(self._originals), "<u8")
-        reversals["hash"], reversals["second_half"] = halves[::2], halves[1::2]
-        reversals["row"], reversals["amount"] = self._reversal_rows, self._amounts
-        return Table(_sorted(ids), _sorted(reversals))
+        if self._rows_without_id:
+            ids = np.delete(ids, self._rows_without_id)
+        links, halves = np.empty(len(self._link_rows), LINK), np.frombuffer(b"".join(self._link_hashes), "<u8")
+        links["hash"], links["second_half"] = halves[::2], halves[1::2]
+        links["row"], links["amount"] = self._link_rows, self._link_amounts
+        return Table(_sorted(ids), _sorted(links))

@@ -7,6 +7,7 @@ memory: 40 KB for 262,144 transfers.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from itertools import compress
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
@@ -109,11 +110,30 @@ class HistoryReader:
         for row in range(self.first_row, self.end_row, ROWS_MAX):
             yield self.block(row)
 
+    def transfer_blocks(self, row: int, count: int) -> list[HistoryBlock]:
+        """Do what `blocks_from` does, for a file of transfers."""
+        return self._blocks(row, count, decode_block)
+
     def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:
         """Return up to `count` blocks of either kind with a single read, starting with the block that has this row."""
         if self._directory.kind is RowKind.REQUESTS:
             return self._blocks(row, count, decode_requests)
-        return self._blocks(row, count, decode_block)
+        return self.transfer_blocks(row, count)
+
+    def stored_blocks(self, row: int, bytes_max: int) -> list[bytes]:
+        """Return the block that has this row, and as many later ones as fit. They are verified, but not decoded."""
+        parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
+        fitting = bisect_right(parts.begins, parts.begins[first] + bytes_max) - 1 - first
+        return self._blocks(row, max(fitting, 1), lambda data, _: data)
+
+    def scan(self, row: int, count: int, text: str) -> tuple[range, list[int]]:
+        """Look for a text in the bytes of a group of `count` blocks: the group that has this row. Nothing is decoded.
+
+        Return the rows of the group, and the first row of each block that has these bytes, in whichever column.
+        """
+        first, wanted = row - (row - self.first_row) % (count * ROWS_MAX), text.encode()
+        rows = range(first, min(first + count * ROWS_MAX, self.end_row))
+        return rows, list(compress(rows[::ROWS_MAX], self._blocks(first, count, lambda data, _: wanted in data)))
 
     def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
         parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX

@@ -10,8 +10,8 @@ A file is deleted when no kept snapshot lists it and no snapshot in progress nee
 file while it restores the leader's snapshot, it renames that file (`DAMAGED_SUFFIX`),
 so that the leader sends it again.
 
-The segments of the id index are in the same folder (id_segment.py). Only this node uses them, and snapshot/indexing.py
-decides which ones it needs.
+The segments of the id index and of the index by reference are in the same folder (id_segment.py). Only this node uses
+them, and snapshot/indexing.py and snapshot/reference_indexing.py decide which ones it needs.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -25,12 +25,13 @@ from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, DiskFile, Readable
-from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, TEMPORARY_SUFFIX
+from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
 from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
 from bankd.storage.history.format import content_hash, content_id_in, file_name
 from bankd.storage.history.reader import HistoryReader
 
 ID_BYTES: Final = 15  # the disk space of one id in the index
+LINK_BYTES: Final = 28  # what the index takes besides to list a capture, a release or an expiry under its hold
 ROW_BYTES: Final = 55 + ID_BYTES  # the disk space of a transfer without texts
 
 
@@ -40,6 +41,8 @@ class HistoryStore:
     def __init__(self, disk: Disk, directory: Path, reserve_bytes: int = 0) -> None:
         """List the existing files, and remove unfinished ones. The folder is created only with the first file."""
         self.directory = directory
+        # The files that this process has written without any reference. Indexing them needs no read.
+        self.without_references: set[HistoryFile] = set()
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
@@ -169,9 +172,10 @@ class HistoryStore:
         if others:
             self._disk.fsync_dir(self.directory)
 
-    def segment_names(self) -> list[str]:
-        """List the segments of the id index."""
-        return [name for name in self._names() if name.endswith(IDS_SUFFIX)]
+    def segment_names(self, *, of_references: bool = False) -> list[str]:
+        """List the segments of the id index, or those of the index by reference."""
+        names = [name for name in self._names() if name.endswith(IDS_SUFFIX)]
+        return [name for name in names if name.endswith(REFERENCES_SUFFIX) == of_references]
 
     def _names(self) -> list[str]:
         is_there = self.directory.name in self._disk.listdir(self.directory.parent)

@@ -6,7 +6,7 @@ Each call is one bounded piece of work. Encoding takes a fraction of a milliseco
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
-from bankd.storage.history.account_table import EncodedPage
+from bankd.storage.history.account_table import EncodedPage, encode_array
 from bankd.storage.history.directory import PartsBuilder, ValueDatesBuilder, encode_end, encode_head
 from bankd.storage.history.format import content_hash, encode_block, encode_requests
 from bankd.storage.history.store import HistoryStore
@@ -24,12 +24,14 @@ class HistoryWriter:
         self._hash = content_hash()
         self._blocks, self._pages = PartsBuilder(), PartsBuilder()
         self._value_dates = ValueDatesBuilder()
+        self._has_references = False
         self._encoded = [self._head]
 
     def encode(self, entries: EntryRows, rows: TransferRows) -> None:
         """Add the next block of transfers, in memory."""
-        data = encode_block(entries, rows)
+        data = encode_block(entries, rows, encode_array)
         self._blocks.add(data, entries.indexes[0], entries.times[0])
+        self._has_references |= bool(rows.optional.get("reference"))
         self._value_dates.add(rows.optional.get("value_date", {}).values())
         self._encoded.append(data)
 
@@ -57,6 +59,8 @@ class HistoryWriter:
         self.flush()
         file = HistoryFile(self._hash.digest(), self._draft.size, number, self._kind)
         self._store.add(self._draft, file)
+        if not self._has_references:
+            self._store.without_references.add(file)
         return file
 
     def abandon(self) -> None:

@@ -22,7 +22,8 @@ bytes and the content id may differ too. The transfer then starts again, and not
 A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format
 is the cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it
 knows. Format 3 added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6
-history files, format 7 those of requests, and format 8 transactions, currencies and the settings of accounts.
+history files, format 7 those of requests, format 8 transactions, currencies and the settings of accounts, and format 9
+holds and velocity limits.
 
 The oldest transfers and requests are in history files (history/format.py), which the snapshot lists. Nodes and backups
 treat a snapshot and its history files as one *stream*: the snapshot's file, then each history file in order. The
@@ -53,7 +54,7 @@ from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, S
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
 CHUNK_BYTES: Final = 1 << 20  # of content, where a node cuts; this bounds the time and the memory that one step takes
-# A block of rows is never cut. Since format 8 the largest one has nearly CHUNK_BYTES, and this leaves a safe margin.
+# A block of rows is never cut. Since format 8 the largest one has about CHUNK_BYTES, and this leaves a safe margin.
 CHUNK_BYTES_MAX: Final = 2 << 20
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
 CONTENT_ID_BYTES: Final = 16

@@ -1,4 +1,4 @@
-"""History files of format 2: what cluster version 7 added to rows reads back, and only that needs this format."""
+"""History files of format 2: what rows gained from cluster version 7 on reads back, and only that needs it."""
 
 from array import array
 
@@ -18,10 +18,10 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, Reason
 from tests.storage.histories import flips, new_disk
-from tests.storage.history.test_files import HIST, drawn, read_all, transfers, write
+from tests.storage.history.test_files import HIST, UUID7, drawn, read_all, transfers, write
 from tests.storage.rows import largest_rows
 
-NEW_COLUMNS = [column for column in STORED.values() if column.since == 7]
+NEW_COLUMNS = [column for column in STORED.values() if column.since >= 7]
 SAMPLES = {Kind.FLAG: True, Kind.NUMBER: 0, Kind.SIGNED: 0, Kind.DATE: "2026-11-30"}
 
 
@@ -69,6 +69,29 @@ def two_transactions():
     return one_entry(rows)
 
 
+def ended_holds():
+    """Return the rows of an expiry, a hold, a capture of a part of it, and a release that is refused."""
+    rows = TransferRows(
+        ids=["", UUID7, "night", "rest"],
+        sources=array("I", [1] * 4),
+        targets=array("I", [2] * 4),
+        amounts=array("q", [0, 0, 3, 0]),
+        statuses=bytes([Reason.OK] * 3 + [Reason.HOLD_NOT_OPEN]),
+        available=array("q"),
+        unknown_pairs=[],
+        optional={
+            "kind": dict(enumerate(["expire", "hold", "capture", "release"])),
+            "asked": {1: 9, 3: 7},
+            "hold": {0: "stay", 2: UUID7, 3: UUID7},
+            "held": {0: 0, 1: 9, 2: 6},
+            "released": {0: 5},
+            "keep_open": {2: True},
+            "expires_in_ms": {1: 60_000},
+        },
+    )
+    return one_entry(rows)
+
+
 def written(*blocks, opening=0):
     store = HistoryStore(new_disk(), HIST)
     return store.reader(write(store, blocks, opening=opening))
@@ -82,7 +105,15 @@ def test_bytes_of_format_2_are_those_of_every_version():
     assert encode_repeated(["b", "a", "b"]).endswith(b"ba" + encode_numbers([0, 1, 0]))
 
 
-@pytest.mark.parametrize("block", [two_transactions(), one_entry(largest_rows())], ids=["transactions", "largest"])
+def test_bytes_of_the_rows_of_holds_are_those_of_every_version():
+    file = write(HistoryStore(new_disk(), HIST), [ended_holds()], opening=9)
+    assert (file.size_bytes, file.content_id.hex()) == (787, "f8051136860330e20083bb949cedd538")
+    assert UUID7.encode() not in encode_block(*ended_holds()), "a UUID takes 16 bytes"
+
+
+@pytest.mark.parametrize(
+    "block", [two_transactions(), ended_holds(), one_entry(largest_rows())], ids=["transactions", "holds", "largest"]
+)
 def test_rows_read_back_together_and_alone(block):
     found = written(block).block(0)
     assert (found.entries(), found.rows()) == block

@@ -8,51 +8,56 @@ An encoded block has less than BLOCK_BYTES_MAX. Encoded blocks may be joined in 
 any such run. It ignores fields that a newer program added within version 1. It checks only the shape of the blocks:
 LedgerBuilder checks whether they are a valid state.
 
-What came with cluster version 7 is absent unless the state uses it. Older programs would ignore it, but never get that
-far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
+What came with cluster version 7 or later is absent unless the state uses it. Older programs would ignore it, but never
+get that far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
 
 512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms.
 """
 
 from array import array
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, chain, islice
 from operator import sub
 from typing import Any, Final, assert_never, cast
 
-from bankd.core.columns import STORED, Column, Kind
+from google.protobuf.message import Message
+
+from bankd.core.columns import FIXED, NUMBERED, Column, Kind
+from bankd.core.ledger.commands import Closing
 from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
     EntryRows,
+    HoldRows,
+    OpenHold,
     RequestRows,
     SettingsRows,
     StateHead,
     StateInvalid,
     StateNewer,
     TransferRows,
+    Usage,
 )
-from bankd.core.versions import TRANSACTIONS_SINCE
+from bankd.core.velocity import are_limits, pack_limits, unpack_limits
 from bankd.errors import ProtocolError
 from bankd.pb import snapshot_pb2 as pb
 from bankd.types import DEFAULT_CURRENCY, AccountId, AccountState, Currency, TxId
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, to_message, to_value
 
 VERSION: Final = 1
-# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.2 MB. No kind of row
-# has all columns, so those that a ledger records have 1.0 MB at most.
-BLOCK_BYTES_MAX: Final = 1280 << 10
+# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.6 MB. No kind of row
+# has all columns, so those that a ledger records have less.
+BLOCK_BYTES_MAX: Final = 1792 << 10
 
 _BLOCK: Final = bytes_tag(pb.Blocks.BLOCKS_FIELD_NUMBER)
-# The earlier columns have fields of their own in pb.Transfers. The later ones are a pb.Column each.
-_NAMED: Final = tuple(column for column in STORED.values() if column.since < TRANSACTIONS_SINCE)
-_NUMBERED: Final = {column.number: column for column in STORED.values() if column not in _NAMED}
+_HOLD_COLUMNS: Final = tuple(field.name for field in pb.Holds.DESCRIPTOR.fields)  # in the order of OpenHold's fields
 _STATES: Final[Mapping[str, AccountState]] = {state.value: state for state in AccountState}
 
 
 def encode_block(block: Block) -> bytes:
     """Encode one block. The result can be appended to the blocks before it."""
-    return bytes_field(_BLOCK, _message(block).SerializeToString())
+    field, message = _message(block)  # a `pb.Block` would copy the message, which takes a quarter of the time
+    return bytes_field(_BLOCK, bytes_field(bytes_tag(field), message.SerializeToString()))
 
 
 def with_index(first_chunk: bytes, index: int) -> bytes:
@@ -67,25 +72,30 @@ def with_index(first_chunk: bytes, index: int) -> bytes:
     return sealed.SerializeToString()
 
 
-def _message(block: Block) -> pb.Block:
+def _message(block: Block) -> tuple[int, Message]:
+    """Return the number of its field in `pb.Block`, and the message for that field."""
     match block:
         case StateHead():
-            return pb.Block(head=_head(block))
+            return pb.Block.HEAD_FIELD_NUMBER, _head(block)
         case AccountRows():
-            return pb.Block(accounts=_accounts(block))
+            return pb.Block.ACCOUNTS_FIELD_NUMBER, _accounts(block)
         case RequestRows():
-            return pb.Block(requests=_requests(block))
+            return pb.Block.REQUESTS_FIELD_NUMBER, _requests(block)
         case EntryRows():
-            return pb.Block(entries=_entries(block))
+            return pb.Block.ENTRIES_FIELD_NUMBER, _entries(block)
         case TransferRows():
-            return pb.Block(transfers=_transfers(block))
+            return pb.Block.TRANSFERS_FIELD_NUMBER, _transfers(block)
+        case HoldRows():
+            return pb.Block.HOLDS_FIELD_NUMBER, _holds(block)
         case _:
             assert_never(block)
 
 
 def _head(head: StateHead) -> pb.Head:
     listed = () if head.currencies == (DEFAULT_CURRENCY,) else head.currencies
-    return to_message(pb.Head, head, version=VERSION, currencies=[to_message(pb.Currency, one) for one in listed])
+    currencies = [to_message(pb.Currency, one) for one in listed]
+    closings = [to_message(pb.Closing, one) for one in head.closings]
+    return to_message(pb.Head, head, version=VERSION, currencies=currencies, closings=closings)
 
 
 def _accounts(rows: AccountRows) -> pb.Accounts:
@@ -96,11 +106,24 @@ def _accounts(rows: AccountRows) -> pb.Accounts:
         created_index_steps=_steps(rows.created_indexes),
         created_time_steps=_steps(rows.created_times),
         settings=None if rows.settings is None else _settings(rows.settings),
+        velocity=_velocity(rows.velocity) if rows.velocity else None,
     )
 
 
 def _settings(rows: SettingsRows) -> pb.Settings:
     return to_message(pb.Settings, rows, states=_texts(rows.states), labels=_texts(rows.labels))
+
+
+def _velocity(by_row: Mapping[int, tuple[Usage, ...]]) -> pb.Velocity:
+    _, amounts, payments, resets_ns, first_holds = zip(*chain.from_iterable(by_row.values()), strict=True)
+    return pb.Velocity(
+        rows=list(by_row),
+        limits=_texts([pack_limits([usage.limit for usage in usages]) for usages in by_row.values()]),
+        amounts=amounts,
+        payments=payments,
+        resets_ns=resets_ns,
+        first_holds=first_holds,
+    )
 
 
 def _texts(texts: Collection[str]) -> pb.Texts:
@@ -137,11 +160,11 @@ def _transfers(rows: TransferRows) -> pb.Transfers:
         unknown_sources=[source for source, _ in rows.unknown_pairs],
         unknown_targets=[target for _, target in rows.unknown_pairs],
     )
-    for column in _NAMED:
+    for column in FIXED:
         if values := rows.optional.get(column.name):
             getattr(message, f"{column.noun}_rows").extend(values)
             getattr(message, column.plural).extend(values.values())
-    for column in _NUMBERED.values():
+    for column in NUMBERED.values():
         if values := rows.optional.get(column.name):
             message.columns.append(_numbered(column, values))
     return message
@@ -151,6 +174,12 @@ def _numbered(column: Column, values: Mapping[int, Any]) -> pb.Column:
     if column.kind.is_number:
         return pb.Column(number=column.number, rows=list(values), numbers=list(map(int, values.values())))
     return pb.Column(number=column.number, rows=list(values), texts=_texts(values.values()))
+
+
+def _holds(rows: HoldRows) -> pb.Holds:
+    columns: dict[str, Any] = dict(zip(_HOLD_COLUMNS, zip(*rows.holds, strict=True), strict=False))
+    columns["callers"] = _texts(columns.get("callers", ()))
+    return pb.Holds(**columns)
 
 
 def decode_blocks(body: bytes) -> Iterator[Block]:
@@ -178,7 +207,8 @@ def _opened_head(message: pb.Block) -> StateHead:
     if head.version < VERSION:
         raise StateInvalid(f"rows of version {head.version}, which no program wrote")
     currencies = tuple([to_value(Currency, one) for one in head.currencies])
-    return to_value(StateHead, head, currencies=currencies or (DEFAULT_CURRENCY,))
+    closings = tuple([to_value(Closing, one) for one in head.closings])
+    return to_value(StateHead, head, currencies=currencies or (DEFAULT_CURRENCY,), closings=closings)
 
 
 def _opened_accounts(message: pb.Block) -> AccountRows:
@@ -190,6 +220,7 @@ def _opened_accounts(message: pb.Block) -> AccountRows:
         created_indexes=_column(rows.created_index_steps),
         created_times=_column(rows.created_time_steps),
         settings=_opened_settings(rows.settings) if rows.HasField("settings") else None,
+        velocity=_opened_velocity(rows.velocity),
     )
 
 
@@ -206,6 +237,21 @@ def _opened_settings(rows: pb.Settings) -> SettingsRows:
         labels=_opened_texts(rows.labels),
         updated_indexes=array("Q", rows.updated_indexes),
     )
+
+
+def _opened_velocity(rows: pb.Velocity) -> dict[int, tuple[Usage, ...]]:
+    if not all(map(are_limits, rows.limits.distinct)):
+        raise StateInvalid("velocity limits that are not valid")
+    limits = list(map(unpack_limits, _opened_texts(rows.limits)))
+    columns = (chain.from_iterable(limits), rows.amounts, rows.payments, rows.resets_ns, rows.first_holds)
+    try:
+        usages = iter(list(map(Usage._make, zip(*columns, strict=True))))
+    except ValueError:
+        raise StateInvalid("counters that do not fit their velocity limits") from None
+    by_row = {row: tuple(islice(usages, len(own))) for row, own in zip(rows.rows, limits, strict=False) if own}
+    if not len(by_row) == len(rows.rows) == len(limits):
+        raise StateInvalid("velocity limits that do not fit their rows")
+    return by_row
 
 
 def _opened_texts(texts: pb.Texts) -> list[str]:
@@ -252,10 +298,10 @@ def _opened_transfers(message: pb.Block) -> TransferRows:
 def _opened_optional(message: pb.Transfers) -> dict[str, dict[int, Any]]:
     found = {
         column.name: _by_row(column, getattr(message, f"{column.noun}_rows"), getattr(message, column.plural))
-        for column in _NAMED
+        for column in FIXED
     }
     for stored in message.columns:
-        column = _NUMBERED.get(stored.number)
+        column = NUMBERED.get(stored.number)
         if column is None:
             raise StateNewer(f"a column with the number {stored.number}, which this program does not know")
         if column.name in found:
@@ -277,6 +323,14 @@ def _by_row(column: Column, numbers: Sequence[int], values: Sequence[Any]) -> di
     return by_row
 
 
+def _opened_holds(message: pb.Block) -> HoldRows:
+    rows = message.holds
+    columns = [_opened_texts(rows.callers) if name == "callers" else getattr(rows, name)[:] for name in _HOLD_COLUMNS]
+    if len(set(map(len, columns))) > 1:
+        raise StateInvalid("holds whose columns have different lengths")
+    return HoldRows(list(map(OpenHold._make, zip(*columns, strict=True))))
+
+
 def _steps(column: "array[int]") -> list[int]:
     """Return the differences between neighbours in a column that never falls. They take fewer bytes than the values."""
     return [*column[:1], *map(sub, column[1:], column)]
@@ -295,4 +349,5 @@ _OPENERS: Final[Mapping[str | None, Callable[[pb.Block], Block]]] = {
     "requests": _opened_requests,
     "entries": _opened_entries,
     "transfers": _opened_transfers,
+    "holds": _opened_holds,
 }

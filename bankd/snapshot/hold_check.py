@@ -1,0 +1,132 @@
+"""Follow every hold through the history of a state, and compare those that stay open with the state's own (M8, M9).
+
+A hold takes about 200 bytes of memory, from its row until the row that ends it.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable
+from operator import attrgetter
+from struct import Struct
+from typing import Final, NamedTuple
+
+from bankd.core.columns import Values
+from bankd.core.ledger.block_validation import require
+from bankd.core.ledger.commands import expiry_ns, is_due
+from bankd.core.ledger.state.blocks import EntryRows, OpenHold, StateInvalid, TransferRows
+from bankd.core.versions import KINDS_OF_HOLDS
+from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_MAX, LegKind, Reason
+
+_OK: Final = int(Reason.OK)
+_COLUMNS: Final = ("hold", "held", "released", "asked", "expires_in_ms", "never_expires")
+
+
+class _Row(NamedTuple):
+    """A row that took effect, and that placed or changed a hold."""
+
+    kind: str
+    tx_id: str
+    source: int
+    target: int
+    amount: int
+    time_ns: int
+    values: Values
+
+
+class _Hold(NamedTuple):
+    """The figures of an `OpenHold`, as its rows so far give them."""
+
+    source: int
+    target: int
+    amount: int
+    held: int
+    captured: int
+    parts: int
+    number: int
+    created_ns: int
+    expires_ns: int
+
+
+_FIGURES_OF: Final = attrgetter(*_Hold._fields)
+_PACKED: Final = Struct("<2I7Q")  # as a tuple, a hold would take nearly twice the memory
+
+
+class HoldCheck:
+    """Checks the holds of one state. Each method raises StateInvalid with what was expected instead."""
+
+    def __init__(self) -> None:
+        self._open: dict[str, bytes] = {}  # packed, by id
+        self._placed = 0
+
+    def add(self, entries: EntryRows, rows: TransferRows) -> None:
+        """Follow the next rows. The first run of `entries` begins with the first of them."""
+        columns = [(name, rows.optional[name]) for name in _COLUMNS if name in rows.optional]
+        for at, kind in rows.optional.get("kind", {}).items():
+            if kind in KINDS_OF_HOLDS and rows.statuses[at] == _OK:
+                time_ns = entries.times[bisect_right(entries.first_rows, entries.first_rows[0] + at) - 1]
+                values = {name: column[at] for name, column in columns if at in column}
+                row = _Row(kind, rows.ids[at], rows.sources[at], rows.targets[at], rows.amounts[at], time_ns, values)
+                if kind == LegKind.HOLD:
+                    self._place(row)
+                else:
+                    self._change(row)
+
+    def finish(self, holds: Iterable[OpenHold], placed: int) -> None:
+        """Compare the result with the open holds of the state, and with its count of all that were placed."""
+        for hold in holds:
+            packed = self._open.pop(hold.hold_id, None)
+            if packed is None:
+                raise _fault(hold.hold_id, "not to be open, because its rows have ended it or never placed it")
+            if (expected := _PACKED.unpack(packed)) != (found := _FIGURES_OF(hold)):
+                at = next(at for at, figure in enumerate(expected) if figure != found[at])
+                difference = f"`{_Hold._fields[at]}` {expected[at]}, not {found[at]}"
+                raise _fault(hold.hold_id, f"as its rows leave it, with {difference}")
+        if self._open:
+            raise _fault(next(iter(self._open)), "to be open, because no row has ended it")
+        require(placed == self._placed, f"a count of {self._placed} holds that were placed, not {placed}")
+
+    def _place(self, row: _Row) -> None:
+        values, held = row.values, row.values.get("held", 0)
+        if row.amount or not 0 <= held <= values.get("asked", 0) <= BALANCE_MAX:
+            raise _fault(row.tx_id, "to move nothing, and to reserve at most what it asked for")
+        if not 0 <= values.get("expires_in_ms", 0) <= EXPIRES_IN_MS_MAX:
+            raise _fault(row.tx_id, f"to expire within {EXPIRES_IN_MS_MAX} ms, or never")
+        if held:  # otherwise it had `up_to`, and found nothing
+            expires_ns = expiry_ns(row.time_ns, values)
+            hold = _Hold(row.source, row.target, held, held, 0, 0, self._placed, row.time_ns, expires_ns)
+            self._open[row.tx_id] = _PACKED.pack(*hold)
+            self._placed += 1
+
+    def _change(self, row: _Row) -> None:
+        hold_id, left = row.values.get("hold", ""), row.values.get("held", 0)
+        packed = self._open.pop(hold_id, None)
+        if packed is None:
+            raise _fault(hold_id, f"to be open for {_name(row)}")
+        hold = _Hold._make(_PACKED.unpack(packed))
+        _check_change(hold_id, hold, row)
+        if left:
+            hold = hold._replace(held=left, captured=hold.captured + row.amount, parts=hold.parts + 1)
+            self._open[hold_id] = _PACKED.pack(*hold)
+
+
+def _check_change(hold_id: str, hold: _Hold, row: _Row) -> None:
+    left, released = row.values.get("held", 0), row.values.get("released", 0)
+    was_due, is_expiry = is_due(hold.expires_ns, row.time_ns), row.kind == LegKind.EXPIRE
+    if (row.source, row.target) != (hold.source, hold.target):
+        raise _fault(hold_id, f"to have the accounts of {_name(row)}")
+    if was_due != is_expiry:
+        raise _fault(hold_id, f"{'not ' if was_due else ''}to be due at the time of {_name(row)}")
+    if min(row.amount, released, left) < 0 or row.amount + released + left != hold.held:
+        parts = f"moves {row.amount}, releases {released} and leaves {left}"
+        raise _fault(hold_id, f"to add up: it held {hold.held}, but {_name(row)} {parts}")
+    if row.amount and row.kind != LegKind.CAPTURE:
+        raise _fault(hold_id, f"to move no money in {_name(row)}")
+    if is_expiry and left:
+        raise _fault(hold_id, "to end with its expiry")
+
+
+def _name(row: _Row) -> str:
+    return "its expiry" if row.kind == LegKind.EXPIRE else f"the {row.kind} {row.tx_id!r}"
+
+
+def _fault(hold_id: str, expected: str) -> StateInvalid:
+    return StateInvalid(f"hold {hold_id!r} {expected}")

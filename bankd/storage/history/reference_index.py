@@ -1,0 +1,80 @@
+"""Find the blocks of history files that have a reference. Each node builds its own index from these files.
+
+The index has segments like those of the id index (id_segment.py). A record holds the hash of a reference and the first
+row of a block that has it. So a reference has one record for each block, however many rows of the block have it. A
+record is only a hint: the search reads the block, and compares the references themselves.
+
+The segments have no Bloom filter, because no transfer waits for them. A search reads one bucket of each segment, and
+only their directories are in memory.
+
+The index may lack any file. A search then reads all of that file (snapshot/history_search.py), and finds the same rows.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+
+import attrs
+import numpy as np
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.storage.history.format import HistoryBlock
+from bankd.storage.history.id_segment import Segment
+from bankd.storage.history.id_table import ID, LINK, Records, Table, hash_ids, short_hashes
+
+
+def records_of(block: HistoryBlock) -> Records:
+    """Return a record for each distinct reference of a block. 512 of them take about 0.6 ms."""
+    column = block.optional.get("reference")
+    hashes = short_hashes(hash_ids([] if column is None else list(set(column.by_row().values()))))
+    records = np.empty(len(hashes), ID)
+    records["hash"], records["row"] = hashes, block.first_row
+    return records
+
+
+def table_of(blocks: Sequence[Records]) -> Table:
+    """Return the sorted table with the records of consecutive blocks. Those with equal hashes keep their order."""
+    no_links = np.empty(0, LINK)
+    return Table.merged([Table(records, no_links) for records in (np.empty(0, ID), *blocks)])
+
+
+def blocks_with(segment: Segment, reference: str) -> Sequence[int]:
+    """Return the first rows of the blocks that may have a reference, in order.
+
+    This blocks, and may raise SegmentUnusable.
+    """
+    return segment.rows_with(hash_ids([reference])) if segment.contents.records else ()
+
+
+@attrs.define(eq=False)
+class ReferenceIndex:
+    """The segments, by each history file that they cover. Files are compared by their content id.
+
+    So a segment is never used for a file of another history.
+    """
+
+    _segments: dict[HistoryFile, Segment] = attrs.field(factory=dict)
+
+    @property
+    def segments(self) -> Collection[Segment]:
+        return dict.fromkeys(self._segments.values()).keys()
+
+    @property
+    def failed(self) -> list[Segment]:
+        """The segments that could not be read."""
+        return [segment for segment in self.segments if segment.has_failed]
+
+    def __contains__(self, file: HistoryFile) -> bool:
+        """Whether a segment covers this file, even one that has failed."""
+        return file in self._segments
+
+    def segment_of(self, file: HistoryFile) -> Segment | None:
+        """Return the segment that covers a file, or None if there is no usable one."""
+        segment = self._segments.get(file)
+        return None if segment is None or segment.has_failed else segment
+
+    def add(self, segment: Segment) -> None:
+        """Add a segment. It replaces those that cover only files of its own."""
+        self._segments = self._segments | dict.fromkeys(segment.contents.files, segment)
+
+    def remove(self, segments: Iterable[Segment]) -> None:
+        removed = set(segments)
+        self._segments = {file: segment for file, segment in self._segments.items() if segment not in removed}

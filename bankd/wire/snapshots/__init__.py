@@ -1,0 +1,1 @@
+"""Encode and decode the content of snapshots, and the calls that take and read them."""

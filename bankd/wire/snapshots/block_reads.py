@@ -1,0 +1,48 @@
+"""Encode and decode the call ReadBlocks, which hands out accounts and rows as snapshots and history files have them."""
+
+from itertools import accumulate, takewhile
+from typing import Final
+
+from bankd.core.ledger.queries import BlocksFound
+from bankd.core.ledger.state.blocks import AccountRows, Block, EntryRows, StateHead, StateInvalid, TransferRows
+from bankd.errors import ProtocolError
+from bankd.pb import cluster_pb2 as pb
+from bankd.types import ReadMode
+from bankd.wire.client_codec import encode_read_mode
+from bankd.wire.protobuf import parse
+from bankd.wire.snapshots.rows import decode_blocks, encode_block
+
+ANSWER_BYTES_MAX: Final = 1 << 20  # unless its first block is larger, which still fits into a frame
+
+
+def encode_read_blocks(of_accounts: bool, first: int, mode: ReadMode) -> bytes:
+    return pb.ReadBlocksRequest(of_accounts=of_accounts, first=first, read=encode_read_mode(mode)).SerializeToString()
+
+
+def encode_blocks_found(found: BlocksFound) -> bytes:
+    """Encode the answer. It ends early if it would be too long."""
+    parts = [b"".join(map(encode_block, part)) for part in found.parts]
+    fitting = len([*takewhile(lambda size: size <= ANSWER_BYTES_MAX, accumulate(map(len, parts)))])
+    state = b"".join([encode_block(found.head), *parts[: max(fitting, 1)]])
+    return pb.ReadBlocksResponse(state=state, first=found.first, filed=found.filed).SerializeToString()
+
+
+def decode_blocks_found(body: bytes, of_accounts: bool, first: int) -> BlocksFound:
+    """Decode the answer to the request with these arguments.
+
+    Raises ProtocolError: it has other blocks, or none although there are more.
+    """
+    message = parse(pb.ReadBlocksResponse, body)
+    try:
+        blocks = decode_blocks(message.state)
+        head, found = next(blocks, None), [*blocks]
+    except StateInvalid as error:
+        raise ProtocolError(f"an answer with {error}") from None
+    kinds: tuple[type[Block], ...] = (AccountRows,) if of_accounts else (EntryRows, TransferRows)
+    if not isinstance(head, StateHead) or tuple(map(type, found)) != kinds * (len(found) // len(kinds)):
+        raise ProtocolError("an answer with blocks of other kinds than were asked for")
+    is_at_end = first >= (head.accounts if of_accounts else head.transfers)
+    if message.first > first or not (found or message.filed or is_at_end):
+        raise ProtocolError(f"an answer without a block for number {first}")
+    parts = tuple(zip(*[iter(found)] * len(kinds), strict=True))
+    return BlocksFound(head, message.first, parts, tuple(message.filed))
