@@ -10,11 +10,13 @@ from typing import Final
 import attrs
 
 from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
-from bankd.status import ClockStatus, ClockVerdict, MemberStatus, NodeStatus
+from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, NodeStatus
 from bankd.units import byte_size, format_money, rough_duration
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
 WRONG_SUMS_SHOWN: Final = 5  # so many currencies fit on a line
+HOLDS_SHARE_MAX: Final = 0.75  # of the limit, as in the alert BankHoldsNearlyTooMany; refusals begin at 0.9 (K42)
+OVERDUE_MS_MAX: Final = 60_000  # as in the alert BankHoldsOverdue
 
 Answer = tuple[str, NodeStatus | BankError]  # the address asked, and what came back
 
@@ -112,6 +114,11 @@ class ClusterView:
         return max(status.cluster_version for status in self.reached) or None
 
     @property
+    def shows_bank(self) -> bool:
+        """Whether the nodes have told their figures of the bank. They do not tell a caller with read prefixes."""
+        return all(status.digest for status in self.reached)
+
+    @property
     def imbalance(self) -> int:
         """The largest imbalance of any node. It must be 0."""
         return max((status.imbalance for status in self.reached), key=abs)
@@ -165,9 +172,13 @@ class Check:
 
 def checks_of(view: ClusterView) -> list[Check]:
     """The checks that need nothing but the status of the nodes."""
-    checks = [*map(check_reached, view.nodes), check_leader(view), check_sum(view), check_digests(view.reached)]
+    checks = [*map(check_reached, view.nodes), check_leader(view)]
+    if view.shows_bank:
+        checks += [check_sum(view), check_digests(view.reached)]
     if ahead := log_time_warning(view.latest_status.clock):
         checks.append(Check("time", True, ahead, warns=True))
+    if view.latest_status.holds is not None:
+        checks.append(check_holds(view.latest_status.holds))
     return checks if view.cluster_version is None else [*checks, check_version(view, view.cluster_version)]
 
 
@@ -323,6 +334,22 @@ def check_sum(view: ClusterView) -> Check:
     if sums and not view.imbalance:
         return Check("sum", True, "of the balances is 0 in each currency")
     return Check("sum", view.imbalance == 0, f"of all balances is {format_money(view.imbalance)}")
+
+
+def check_holds(holds: HoldsStatus) -> Check:
+    warnings = []
+    if holds.open > HOLDS_SHARE_MAX * holds.open_max:
+        warnings.append(
+            f"are nearly too many: {holds.open} are open, and the limit is {holds.open_max} "
+            '(see "Too many holds" in docs/troubleshooting.md)'
+        )
+    if holds.overdue_ms > OVERDUE_MS_MAX:
+        warnings.append(
+            f"do not expire: {holds.overdue} overdue, for up to {rough_duration(holds.overdue_ms / 1000)} "
+            '(see "Overdue holds" in docs/troubleshooting.md)'
+        )
+    counted = f"{holds.open} open, {holds.overdue} overdue"
+    return Check("holds", True, "; and ".join(warnings) or counted, warns=bool(warnings))
 
 
 def check_digests(statuses: Iterable[NodeStatus]) -> Check:

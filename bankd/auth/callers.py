@@ -4,6 +4,8 @@
     role = "teller"                        # reader, teller, manager, operator or admin (roles.py)
     accounts = ["fees"]                    # of a teller or manager: it may transfer out of these
     prefixes = ["shop-"]                   # and out of those whose ids begin so
+    read_prefixes = ["shop-"]              # it sees only such accounts (tenants.py); absent: all
+    id_prefixes = ["shop-"]                # it may use only such ids; absent: any
     token = "sha256:9f86d08..."            # the hash of its token
 
 A caller proves its name by its token, or by a client certificate for bankd://CLUSTER/client/NAME. Without a `token`
@@ -19,16 +21,19 @@ from typing import Final
 
 import attrs
 
-from bankd.auth.roles import WITH_ACCOUNTS, Rights, Role
+from bankd.auth.roles import OPERATORS, WITH_ACCOUNTS, Rights, Role
+from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed
 from bankd.errors import ConfigInvalid
-from bankd.types import AccountId
+from bankd.types import ID_BYTES_MAX, ID_PREFIX_BYTES_MAX, AccountId
 
 FILE_BYTES_MAX: Final = 4 * 1024 * 1024  # some ten thousand callers
 TOKEN_BYTES: Final = 32
 TOKEN_START: Final = "bank_"  # tools that search for leaked secrets find it by this
 NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
 _HASH: Final = re.compile(r"sha256:[0-9a-f]{64}")
-_KEYS: Final = ("role", "accounts", "prefixes", "token")
+_PREFIX_BYTES_MAX: Final = {"read_prefixes": ID_BYTES_MAX, "id_prefixes": ID_PREFIX_BYTES_MAX}
+_LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
+_KEYS: Final = ("role", *_LISTS, "token")
 
 
 def make_token(random: bytes) -> str:
@@ -102,16 +107,37 @@ def _faults(name: str, body: object) -> Iterator[str]:
             yield f'[{name}] {key}: is not a list of texts (as in ["shop"])'
         elif texts and body.get("role") not in [role.value for role in WITH_ACCOUNTS]:
             yield f"[{name}] {key}: is for tellers and managers only (remove it)"
+    for key in filter(body.__contains__, _PREFIX_BYTES_MAX):
+        if fault := fault_of_prefixes(key, body[key], body.get("role")):
+            yield f"[{name}] {key}: {fault}"
     if not isinstance(token := body.get("token", ""), str) or (token and not _HASH.fullmatch(token)):
         yield f"[{name}] token: is no hash of a token (bankd token add makes one)"
     for key in body.keys() - set(_KEYS):
         yield f"[{name}] {key}: is not a known key (one of {', '.join(_KEYS)})"
 
 
+def fault_of_prefixes(key: str, prefixes: object, role: object) -> str:
+    """Say what is wrong with the `read_prefixes` or `id_prefixes` of a caller with this role, or return "".
+
+    An empty list is a fault, because it looks like a limit and would set none.
+    """
+    if not isinstance(prefixes, list) or not prefixes or not all(isinstance(text, str) for text in prefixes):
+        return 'is not a list of one or more texts (as in ["shop-"]; for no limit, leave it out)'
+    if key == "read_prefixes" and role in [one.value for one in OPERATORS]:
+        return f"cannot limit an {role}, who may copy the whole bank (choose reader, teller or manager)"
+    for text in prefixes:
+        if not ids_well_formed((text,)) or len(text.encode()) > _PREFIX_BYTES_MAX[key]:
+            shape = f"1 to {_PREFIX_BYTES_MAX[key]} bytes of UTF-8 without control characters"
+            return f"{text[: 2 * ID_BYTES_MAX]!r} is not a prefix ({shape})"
+        if key == "read_prefixes" and text.startswith(SYSTEM_PREFIX):
+            return f"{text!r} names accounts of the system, which belong to no tenant (leave it out)"
+    return ""
+
+
 def _caller(name: str, body: Mapping[str, object]) -> Caller:
     """Of a body without faults."""
-    accounts, prefixes = ([str(text) for text in _list(body.get(key))] for key in ("accounts", "prefixes"))
-    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), tuple(prefixes), name)
+    accounts, prefixes, read_prefixes, id_prefixes = (tuple(map(str, _list(body.get(key)))) for key in _LISTS)
+    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), prefixes, name, read_prefixes, id_prefixes)
     return Caller(name, rights, str(body.get("token", "")))
 
 

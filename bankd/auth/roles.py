@@ -3,16 +3,21 @@
 | role | may |
 |---|---|
 | reader | read accounts, transfers and the state of the nodes |
-| teller | the same, and transfer money out of its accounts, open them with the balance 0, check them and label them |
-| manager | what a teller may, and set the floor, ceiling and state of its accounts, and force transfers out of them |
+| teller | the same, and transfer or hold money of its accounts, open them with the balance 0, check and label them |
+| manager | what a teller may, and set the floor, ceiling, state and velocity limits of its accounts, and force legs |
 | operator | what a reader may, and manage members, leadership, snapshots and the cluster version |
-| admin | everything; only an admin adds currencies |
+| admin | everything; only an admin adds currencies and closes periods |
 
 The accounts of a teller or manager are named one by one, or by the beginning of their ids. An opening balance is a
 transfer out of `@opening` (K7), so it needs that account. A caller that has it may open any account. A teller may not
 lower a floor, because that creates money.
 
-A refusal is the same for every cause (K17): it does not tell whether an account exists.
+A hold that its payer could end would guarantee nothing. So only its target may release it, or capture it in a way that
+releases the rest. Its source may make every other capture, which only pays.
+
+A tenant has further limits, which are in `tenants.py`.
+
+A refusal follows from the request and the caller's rights alone (K17): it does not tell whether an account exists.
 """
 
 from collections.abc import Mapping, Set
@@ -21,6 +26,7 @@ from typing import Final
 
 import attrs
 
+from bankd.auth import tenants
 from bankd.core.ledger.commands import Command, CreateAccount, Leg, SubmitTransactions, SubmitTransfers
 from bankd.errors import Code, Refusal
 from bankd.types import OPENING_ACCOUNT, AccountId, LegKind
@@ -57,6 +63,10 @@ ALLOWED: Final[Mapping[int, Set[Role]]] = {  # by method
     Method.GET_TRANSACTION: ALL,
     Method.LIST_CURRENCIES: ALL,
     Method.SUM_BALANCES: ALL,
+    Method.GET_HOLD: ALL,
+    Method.LIST_HOLDS: ALL,
+    Method.READ_BLOCKS: ALL,  # it shows nothing that lists do not show
+    Method.LIST_CLOSED_PERIODS: ALL,
     Method.DRY_RUN: ALL,  # it shows nothing that reads do not show, and says whether the real calls would be denied
     Method.GET_NODE_STATUS: ALL,
     Method.GET_MEMBERS: ALL,
@@ -86,7 +96,9 @@ UNAUTHENTICATED: Final = Refusal(
 )
 PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "this caller may not make this call")
 
-_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "force"})  # values of a leg
+_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "force"})  # values of a leg
+_OF_ADMINS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
+_FOR_TARGETS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 
 
 @attrs.frozen
@@ -95,12 +107,21 @@ class Rights:
 
     `accounts` and `prefixes` are those of a teller or manager; a prefix never means an account of the system. `caller`
     is the name that its writes are recorded under (K34), or empty if it has proved none.
+
+    A caller with `read_prefixes` sees only the accounts whose ids begin with one of them. A caller with `id_prefixes`
+    may use only such ids for its writes. An empty tuple sets no limit.
     """
 
     role: Role
     accounts: frozenset[AccountId] = frozenset()
     prefixes: tuple[str, ...] = ()
     caller: str = attrs.field(default="", eq=False)
+    read_prefixes: tuple[str, ...] = ()
+    id_prefixes: tuple[str, ...] = ()
+
+    @property
+    def is_tenant(self) -> bool:
+        return bool(self.read_prefixes or self.id_prefixes)
 
     def has(self, account: AccountId) -> bool:
         """Whether this is one of the caller's accounts."""
@@ -118,17 +139,24 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
         return None  # the node answers METHOD_UNKNOWN, which tells a newer client to do without it
     if rights.role not in ALLOWED.get(method, ()):
         return PERMISSION_DENIED
-    if method not in WRITES or rights.role is Role.ADMIN:
+    if rights.read_prefixes and method not in tenants.OPEN_METHODS:
+        return tenants.WHOLE_BANK_DENIED
+    if method not in WRITES:
         return None
-    return None if _may_write(rights, command) else PERMISSION_DENIED
+    refusal = None if rights.role is Role.ADMIN else _check_accounts(rights, command)
+    if refusal is None and rights.read_prefixes:
+        refusal = tenants.check_write(rights.read_prefixes, command)
+    if refusal is None and rights.id_prefixes:
+        refusal = tenants.check_ids(rights.id_prefixes, command)
+    return refusal
 
 
 def unforced_accounts(rights: Rights, command: Command) -> Set[AccountId]:
-    """Return the accounts of forced transfers whose rules this caller may not skip (K29). The write must be allowed."""
+    """Return the accounts of forced legs whose rules this caller may not skip (K29). The write must be allowed."""
     if rights.role is not Role.MANAGER or not isinstance(command, SubmitTransactions):
         return frozenset()
-    targets = {leg.target for one in command.transactions for leg in one.legs if "force" in leg.values}
-    return {target for target in targets if not rights.has(target)}
+    forced = [leg for one in command.transactions for leg in one.legs if "force" in leg.values]
+    return {account for leg in forced for account in (leg.source, leg.target) if not rights.has(account)}
 
 
 def check_page(rights: Rights | None, path: str) -> Refusal | None:
@@ -141,27 +169,67 @@ def check_page(rights: Rights | None, path: str) -> Refusal | None:
         return None
     if rights is None:
         return UNAUTHENTICATED
+    if rights.read_prefixes:
+        return tenants.WHOLE_BANK_DENIED
     return None if rights.role in roles else PERMISSION_DENIED
+
+
+def _check_accounts(rights: Rights, command: Command | None) -> Refusal | None:
+    if isinstance(command, SubmitTransactions):
+        return _check_legs(rights, command)
+    return None if _may_write(rights, command) else PERMISSION_DENIED
 
 
 def _may_write(rights: Rights, command: Command | None) -> bool:
     match command:
         case SubmitTransfers():
             return all(map(rights.has, set(command.sources)))
-        case SubmitTransactions():
-            return all(_may_run(rights, leg) for one in command.transactions for leg in one.legs)
         case CreateAccount():
             return rights.has(OPENING_ACCOUNT) or (command.initial_balance == 0 and rights.has(command.account))
         case _:
             raise AssertionError(f"{command!r} is no write that a client can ask for")
 
 
-def _may_run(rights: Rights, leg: Leg) -> bool:
-    """Whether a teller or manager may send this leg. Its `source` is the account that pays, or its only one."""
-    if leg.kind is LegKind.CURRENCY:
-        return False
-    is_for_managers = not _OF_MANAGERS.isdisjoint(leg.values)
-    if rights.has(leg.source):
-        return not is_for_managers or rights.role is Role.MANAGER
-    has_settings = is_for_managers or "account_labels" in leg.values
-    return leg.kind is LegKind.OPEN and not has_settings and rights.has(OPENING_ACCOUNT)
+def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
+    """Return the refusal for the first leg that a teller or manager may not send, or None."""
+    for transaction in command.transactions:
+        for number, leg in enumerate(transaction.legs, 1):
+            if missing := _missing_account(rights, leg) or _missing_role(rights, leg):
+                message = f"{PERMISSION_DENIED.message}: leg {number} of {transaction.tx_id!r} needs {missing}"
+                metadata = {"transaction": transaction.tx_id, "leg": str(number)}
+                return attrs.evolve(PERMISSION_DENIED, message=message, metadata=metadata)
+    return None
+
+
+def _missing_account(rights: Rights, leg: Leg) -> str:
+    """Say which account the caller lacks for this leg, or "". `source` is the account that pays, or the only one."""
+    if leg.kind in _FOR_TARGETS:
+        return "" if rights.has(leg.target) else _missing_target(rights, leg)
+    if leg.kind in _OF_ADMINS or rights.has(leg.source):
+        return ""
+    has_settings = "account_labels" in leg.values or not _OF_MANAGERS.isdisjoint(leg.values)
+    may_open = leg.kind is LegKind.OPEN and not has_settings and rights.has(OPENING_ACCOUNT)
+    return "" if may_open else f"the account {leg.source!r}"
+
+
+def _missing_target(rights: Rights, leg: Leg) -> str:
+    """Do the same for a capture or a release whose target the caller does not have."""
+    if leg.kind is LegKind.RELEASE:
+        return f"the account {leg.target!r}, because only the target of a hold may release it"
+    if not rights.has(leg.source):
+        return f"the account {leg.source!r} or {leg.target!r}"
+    if "rest" in leg.values or "keep_open" in leg.values:
+        return ""
+    return (
+        f"the account {leg.target!r}, because a final capture of an amount releases the rest of the hold "
+        "(its source may capture the rest, or an amount with keep_open)"
+    )
+
+
+def _missing_role(rights: Rights, leg: Leg) -> str:
+    """Say which role the caller lacks for this leg, or ""."""
+    if leg.kind in _OF_ADMINS:
+        return "the role admin"
+    if rights.role is Role.MANAGER or _OF_MANAGERS.isdisjoint(leg.values):
+        return ""
+    return f"the role manager, because it has {' and '.join(sorted(_OF_MANAGERS.intersection(leg.values)))}"

@@ -89,6 +89,14 @@ def declare_token(parser: Parser) -> None:
         help="the same for all accounts whose ids begin with this text",
     )  # fmt: skip
     flags.add_argument(
+        "--read-prefix", metavar="TEXT", dest="read_prefixes", action="append", default=[],
+        help="it sees only the accounts whose ids begin with this text, and their transfers and holds; may be repeated",
+    )  # fmt: skip
+    flags.add_argument(
+        "--id-prefix", metavar="TEXT", dest="id_prefixes", action="append", default=[],
+        help="the ids of its transfers and transactions must begin with this text; may be repeated",
+    )  # fmt: skip
+    flags.add_argument(
         "--token-file", metavar="FILE", type=Path, help="write the new token to this file, which only you can read"
     )
     flags.add_argument("--no-token", action="store_true", help="the new caller has a client certificate instead")
@@ -114,6 +122,8 @@ def token(options: argparse.Namespace) -> int:
         prefixes=options.prefixes,
         has_token=not options.no_token,
         token_file=options.token_file,
+        read_prefixes=options.read_prefixes,
+        id_prefixes=options.id_prefixes,
     )
 
 
@@ -127,6 +137,8 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
         "--role": options.role,
         "--account": options.accounts,
         "--prefix": options.prefixes,
+        "--read-prefix": options.read_prefixes,
+        "--id-prefix": options.id_prefixes,
         "--token-file": options.token_file,
         "--no-token": options.no_token,
     }

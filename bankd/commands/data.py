@@ -12,6 +12,7 @@ from bankd.commands.options import (
     declare_config,
     declare_output,
     load,
+    load_node,
     warn_of_unused_overrides,
 )
 from bankd.config import Role
@@ -136,12 +137,12 @@ INSPECT: Final = Command(
 
 def declare_restore(parser: Parser) -> None:
     parser.arguments.add_argument("file", metavar="SNAPSHOT", type=Path, help="a backup, from `bankctl snapshot save`")
-    declare_config(parser)
+    declare_config(parser, or_folder=True)
     declare_output(parser)
 
 
 def restore(options: argparse.Namespace) -> int:
-    config = load(options, Role.NODE).config
+    config = load_node(options)
     warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
     from bankd.offline.restore import run
 

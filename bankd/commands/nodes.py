@@ -7,7 +7,14 @@ from typing import Final
 
 from bankd.commandline.output import Output, show
 from bankd.commandline.parser import Command, Parser, whole
-from bankd.commands.options import UNUSED_BY_GATEWAYS, UNUSED_BY_NODES, declare_config, load, warn_of_unused_overrides
+from bankd.commands.options import (
+    UNUSED_BY_GATEWAYS,
+    UNUSED_BY_NODES,
+    declare_config,
+    load,
+    load_node,
+    warn_of_unused_overrides,
+)
 from bankd.config import Role
 from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
 
@@ -16,7 +23,7 @@ def serve(options: argparse.Namespace) -> int:
     from bankd.process.heap import tune_heap
 
     tune_heap()
-    config = load(options, Role.NODE).config
+    config = load_node(options)
     warn_of_unused_overrides(options, UNUSED_BY_NODES)
     from bankd.node.serve import ServeNode, run
     from bankd.process.logging_setup import keep_stderr_from_blocking, reload_logging
@@ -27,14 +34,14 @@ def serve(options: argparse.Namespace) -> int:
         from bankd.node.grpc.server import serve_with_grpc  # gRPC takes long to load
 
         serve_node = serve_with_grpc
-    return run(config, serve_node, reload_log=partial(reload_logging, lambda: load(options, Role.NODE).config.log))
+    return run(config, serve_node, reload_log=partial(reload_logging, lambda: load_node(options).log))
 
 
 SERVE: Final = Command(
     "serve",
     "Run one node until SIGTERM or Ctrl-C.",
-    ("bankd serve bankd.toml", "bankd serve bankd.toml --set raft.election_timeout=2s"),
-    declare_config,
+    ("bankd serve bankd.toml", "bankd serve my-bank --set listen.address=127.0.0.1:7411"),
+    partial(declare_config, or_folder=True),
     serve,
 )
 

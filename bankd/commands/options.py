@@ -20,8 +20,9 @@ UNUSED_BY_GATEWAYS: Final = (
 UNUSED_OFFLINE: Final = ("raft.", "gossip.", "limits.", "log.", "storage.snapshot_every", "storage.min_free")
 
 
-def declare_config(parser: Parser) -> None:
-    parser.arguments.add_argument("config", metavar="CONFIG", help="a TOML file; `bankd init` writes one")
+def declare_config(parser: Parser, *, or_folder: bool = False) -> None:
+    folder = ". Or the folder of a bank, which needs no file; an empty folder becomes a new bank" if or_folder else ""
+    parser.arguments.add_argument("config", metavar="CONFIG", help=f"a TOML file; `bankd init` writes one{folder}")
     parser.flags.add_argument(
         "--set",
         metavar="KEY=VALUE",
@@ -35,6 +36,15 @@ def declare_config(parser: Parser) -> None:
 def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
     loaded = load_config(options.config, overrides=options.overrides, environ=os.environ, role=role)
     return attrs.evolve(loaded, config=with_full_data_dir(loaded.config))
+
+
+def load_node(options: argparse.Namespace) -> Config:
+    """Return the configuration of a node, for a command that takes a file or a folder."""
+    if not os.path.isdir(options.config):
+        return load(options, Role.NODE).config
+    from bankd.node.folder import load_folder
+
+    return load_folder(Path(options.config).absolute(), overrides=options.overrides, environ=os.environ)
 
 
 def warn_of_unused_overrides(options: argparse.Namespace, unused: tuple[str, ...] = ()) -> None:

@@ -103,7 +103,15 @@ def load_config(
     """
     source = Source.read(path)
     faults: list[Fault] = []
-    given = known([*source.given(), *from_environ(environ), *from_overrides(overrides, faults)], faults)
+    return merge(source, [*from_environ(environ), *from_overrides(overrides, faults)], faults, role)
+
+
+def merge(source: Source, others: Sequence[GivenValue], faults: list[Fault], role: Role | None) -> LoadedConfig:
+    """Check the values of `source`, and the `others`, which win over them. Raises as `load_config`.
+
+    `faults` has those that were found so far.
+    """
+    given = known([*source.given(), *others], faults)
     roles = {role} if role is not None else roles_of(given)
     absent = [key for key, setting in SETTINGS.items() if setting.required_by & roles and key not in given]
     faults += [missing(source.place(key), key) for key in absent]

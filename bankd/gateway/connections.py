@@ -23,7 +23,7 @@ import attrs
 import trio
 
 from bankd.address import is_loopback
-from bankd.client.core import calls
+from bankd.client.core import cluster_calls
 from bankd.client.core.call_errors import closed_error, deadline_error
 from bankd.client.drivers.aio_driver import AioDriver, Together
 from bankd.client.options import ClientOptions
@@ -265,7 +265,7 @@ class CallerConnections:
         self._clients.add(client)
         await client.open()
         try:
-            await client.run(calls.node_status(), TRY_S_MAX)
+            await client.run(cluster_calls.node_status(), TRY_S_MAX)
         except BaseException as error:
             self._note_refusal(token, error)
             await self._close(client)

@@ -32,12 +32,15 @@ ASK_S_MAX: Final = 1.0
 REMEMBERED_MAX: Final = 64
 
 READER: Final = Rights(Role.READER)
+TENANT: Final = Rights(Role.READER, read_prefixes=("?",))  # Pages are denied whatever its prefixes are.
+_BY_CODE: Final = {Code.OK: READER, Code.NOT_FOUND: READER, Code.PERMISSION_DENIED: TENANT, Code.UNAUTHENTICATED: None}
 
 
 class Visitors:
     """Finds out who may read the pages.
 
-    Only a node can tell whether a token is valid, so the gateway uses it to ask for something that every role may read.
+    Only a node can tell whether a token is valid, so the gateway uses it to ask for something that every role may read,
+    unless it has read prefixes.
     """
 
     def __init__(self, connections: CallerConnections) -> None:
@@ -53,9 +56,9 @@ class Visitors:
         question = encode_get_balance(OPENING_ACCOUNT, Stale())
         answer = await self._connections.ask(Method.GET_BALANCE, question, ASK_S_MAX, token)
         code = answer.code if isinstance(answer, Refusal) else Code.OK
-        if code not in (Code.OK, Code.NOT_FOUND, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED):
+        if code not in _BY_CODE:
             return self._known.get(token)
-        rights = READER if code in (Code.OK, Code.NOT_FOUND) else None
+        rights = _BY_CODE[code]
         self._known.pop(token, None)
         self._known[token] = rights
         if len(self._known) > REMEMBERED_MAX:

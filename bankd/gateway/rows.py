@@ -25,7 +25,7 @@ from bankd.wire.client_codec import (
     without_repeats,
 )
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.hello import Feature
+from bankd.wire.hello import COLUMN_FEATURES, Feature
 from bankd.wire.methods import Method
 
 T = TypeVar("T")
@@ -89,8 +89,8 @@ class TransactionRow(Row[bytes]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
         bodies = [row.body for row in rows]
-        split = partial(transaction_answers, bodies)
-        return SharedRequest(cls.method, b"".join(bodies), Feature.TRANSACTIONS, split, without_repeated_transactions)
+        split, features = partial(transaction_answers, bodies), COLUMN_FEATURES[max([row.since for row in rows])]
+        return SharedRequest(cls.method, b"".join(bodies), features, split, without_repeated_transactions)
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:

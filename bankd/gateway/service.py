@@ -9,7 +9,8 @@ A server answers many calls at a time, so a call has no task of its own: the cli
 
 Callers choose their ids (K4), with one exception. A CreateAccount without a request_id gets one here. Otherwise a lost
 connection could turn a success into "Account already exists" when the client sends the call again. The caller's next
-call gets another id, so it is told that the account exists (K8).
+call gets another id, so it is told that the account exists (K8). If a node denies that id because the caller has an id
+prefix, the gateway takes the prefix from the denial, and sends the call again.
 
 Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all other messages.
 """
@@ -20,6 +21,7 @@ from functools import partial
 from typing import Any, Final
 
 import attrs
+import trio
 
 from bankd.client.core.batches import AnyRow
 from bankd.client.core.pending import Call, Pending
@@ -28,26 +30,31 @@ from bankd.client.drivers.aio_driver import AioDriver
 from bankd.core.columns import needed_version
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import (
+    GetHold,
     GetTransaction,
     ListAccounts,
     ListChanges,
+    ListClosedPeriods,
     ListCurrencies,
+    ListHolds,
     ListTransfers,
     Query,
     SumBalances,
 )
-from bankd.errors import BankError, OutcomeUnknown, Refusal
+from bankd.core.versions import version_of_kinds
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.gateway.rows import GATHERED_BYTES_MAX, TransactionRow, TransferRow
 from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.grpc_api.errors import to_refusal
 from bankd.pb import ledger_pb2
 from bankd.types import LegKind
 from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
-from bankd.wire.hello import NO_FEATURES, Feature
+from bankd.wire.hello import COLUMN_FEATURES, NO_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
+from bankd.wire.transactions import version_of_legs
 
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
@@ -61,6 +68,7 @@ class BankGateway:
         """`note_error` sees each error before it is reworded for the caller."""
         self._client = client
         self._note_error = note_error
+        self._id_prefix = ""  # of its caller, as the last denial has named it
 
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer) -> Forget:
         """Start a call, which the client sends at its next `flush`.
@@ -85,23 +93,41 @@ class BankGateway:
                 batch = _write(method, body, columns.tx_ids[0], needed_features(columns), without_repeats)
                 return self._forward(batch, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
-                return self._gather(
-                    TransactionRow(idempotency_key=only.tx_id, body=body, legs=len(only.legs)), timeout_s, answer
-                )
-            case Write(command=SubmitTransactions(transactions=[first, *_])):
-                batch = _write(method, body, first.tx_id, Feature.TRANSACTIONS, without_repeated_transactions)
+                since = version_of_legs(only.legs)
+                lone = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
+                return self._gather(lone, timeout_s, answer)
+            case Write(command=SubmitTransactions(transactions=transactions)):
+                features = COLUMN_FEATURES[version_of_legs([leg for one in transactions for leg in one.legs])]
+                batch = _write(method, body, transactions[0].tx_id, features, without_repeated_transactions)
                 return self._forward(batch, timeout_s, answer)
+            case Write(command=CreateAccount(request_id=None) as command):
+                return self._create_unnamed(command, body, timeout_s, answer)
             case Write(command=CreateAccount() as command):
                 return self._create_account(command, body, timeout_s, answer)
             case _:
                 raise AssertionError(f"{method.name} is not served by the gateway")
+
+    def _create_unnamed(self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer) -> Forget:
+        """Open an account under an id of the gateway, and once more if that id lacked the caller's prefix."""
+        give_up_at, again = trio.current_time() + timeout_s, list[Forget]()
+
+        def take(given: bytes | Refusal) -> None:
+            if isinstance(given, Refusal) and given.code is Code.PERMISSION_DENIED and "id_prefix" in given.metadata:
+                self._id_prefix = given.metadata["id_prefix"]
+                again.append(self._create_account(command, body, give_up_at - trio.current_time(), answer))
+                self._client.flush()
+            else:
+                answer(given)
+
+        first = self._create_account(command, body, timeout_s, take)
+        return lambda: (again[0] if again else first)()
 
     def _create_account(self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer) -> Forget:
         idempotency_key: str
         if command.request_id is not None:
             idempotency_key = command.request_id
         else:
-            idempotency_key = self._client.make_id()
+            idempotency_key = self._id_prefix + self._client.make_id()
             body += request_id_field(idempotency_key)
         opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key, NO_FEATURES, without_repeated_opening)
         pending = self._client.submit(opening, timeout_s)
@@ -162,6 +188,18 @@ def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
 def _needed_features(query: Query) -> Feature:
     """Return what a node must announce to be asked this. An older one would ignore the conditions that it lacks."""
     match query:
+        case ListClosedPeriods():
+            return Feature.PERIODS
+        case ListAccounts() | SumBalances() if query.at_ns:
+            return Feature.REPORTS
+        case SumBalances() if query.at_index:
+            return Feature.REPORTS
+        case GetHold() | ListHolds():
+            return Feature.HOLDS
+        case ListTransfers() if query.caller:
+            return Feature.REPORTS | _needed_features(attrs.evolve(query, caller=""))
+        case ListTransfers() | ListChanges() if query.kinds not in ((), (LegKind.TRANSFER,)):
+            return COLUMN_FEATURES[version_of_kinds(query.kinds)]
         case GetTransaction() | ListCurrencies() | SumBalances():
             return Feature.TRANSACTIONS
         case ListAccounts() if query.prefix or query.labels:
@@ -169,7 +207,7 @@ def _needed_features(query: Query) -> Feature:
         case ListTransfers() if query.reference or query.value_date_min or query.value_date_max:
             return Feature.TRANSACTIONS
         case ListTransfers() | ListChanges():
-            return Feature.HISTORY if query.kinds in ((), (LegKind.TRANSFER,)) else Feature.TRANSACTIONS
+            return Feature.HISTORY
         case _:
             return NO_FEATURES
 

@@ -83,8 +83,10 @@ def _not_done(refusal: Refusal) -> Refusal:
 
 
 def _not_allowed(refusal: Refusal) -> Refusal:
-    """Return a fixed refusal, which reveals neither the cause nor the refusing node's address (K17)."""
-    return TOKEN_NEEDED if refusal.code is Code.UNAUTHENTICATED else PERMISSION_DENIED
+    """Return a refusal that names at most a leg or a prefix. Others may have the refusing node's address (K17)."""
+    if refusal.code is Code.UNAUTHENTICATED:
+        return TOKEN_NEEDED
+    return refusal if refusal.metadata.keys() & {"leg", "read_prefix", "id_prefix"} else PERMISSION_DENIED
 
 
 _REWORDED: Final[Mapping[type[BankError], Callable[[Refusal], Refusal]]] = {

@@ -44,6 +44,9 @@ SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {
         "ListCurrencies": Method.LIST_CURRENCIES,
         "SumBalances": Method.SUM_BALANCES,
         "DryRun": Method.DRY_RUN,
+        "GetHold": Method.GET_HOLD,
+        "ListHolds": Method.LIST_HOLDS,
+        "ListClosedPeriods": Method.LIST_CLOSED_PERIODS,
     },
 }
 

@@ -54,5 +54,5 @@ def transaction_answers(requests: Sequence[bytes], answer: bytes) -> list[bytes]
 def _codes_in(request: bytes) -> list[str]:
     """Return the currencies that the legs of a valid request name, each once and in their order."""
     [transaction] = SubmitTransactionsRequest.FromString(request).transactions
-    legs = transaction.legs
-    return [*{leg.transfer.currency or leg.open.currency or leg.currency.currency: None for leg in legs}]
+    steps = [getattr(leg, leg.WhichOneof("kind") or "", None) for leg in transaction.legs]
+    return [*{getattr(step, "currency", ""): None for step in steps}]

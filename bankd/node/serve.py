@@ -206,7 +206,8 @@ async def _serve_and_restart(process: _Process) -> None:
                 restart.wrong_states += not restart.loss.copied  # any other loss is an older copy, not a wrong state
                 log.error("begins_anew node=%s why=%r", process.config.node.id, str(why))
             del why
-        collect_frozen_objects()  # two states may not fit into the memory
+        if process.environment.owns_process:
+            collect_frozen_objects()  # two states may not fit into the memory
 
 
 async def _serve_once(process: _Process, restart: RestartState) -> None:
@@ -247,7 +248,8 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
         undo.pop_all()  # from here on the log belongs to the committer
     del opened  # what was read belongs to the replica, which drops it gradually
     worker_thread = environment.worker_thread()
-    freeze_state()
+    if environment.owns_process:
+        freeze_state()
     node.loop.disk.start(partial(environment.commit, wal))
     _log_started(config, node)
     health.node = node

@@ -8,18 +8,28 @@ import json
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from bankd.auth.callers import FILE_BYTES_MAX, NAME, TOKEN_BYTES, Callers, hash_token, make_token, parse_callers
-from bankd.auth.roles import WITH_ACCOUNTS, Role
+from bankd.auth.callers import (
+    FILE_BYTES_MAX,
+    NAME,
+    TOKEN_BYTES,
+    Callers,
+    fault_of_prefixes,
+    hash_token,
+    make_token,
+    parse_callers,
+)
+from bankd.auth.roles import WITH_ACCOUNTS, Rights, Role
 from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit, FileUnusable
 from bankd.file_errors import read_small_file
 from bankd.temporary import replace_files, replacing, write_new_files
+from bankd.types import OPENING_ACCOUNT
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"
 MANAGER_NOTE: Final = (
@@ -27,6 +37,7 @@ MANAGER_NOTE: Final = (
     f"note: a bankd from before cluster version {TRANSACTIONS_SINCE} refuses the whole file now "
     "(if the cluster is older, run bankctl cluster upgrade before you copy it)\n"
 )
+_FLAGS: Final = {"read_prefixes": "--read-prefix", "id_prefixes": "--id-prefix"}
 
 
 def add(
@@ -38,6 +49,8 @@ def add(
     prefixes: Sequence[str],
     has_token: bool,
     token_file: Path | None = None,
+    read_prefixes: Sequence[str] = (),
+    id_prefixes: Sequence[str] = (),
 ) -> int:
     """Add a caller, and write its token to `token_file` or stdout. The token is stored nowhere else.
 
@@ -53,6 +66,10 @@ def add(
         raise UsageError("--account and --prefix are for tellers and managers (add --role teller)")
     if token_file is not None and not has_token:
         raise UsageError("--token-file is for a token (leave out --no-token)")
+    limits = {"read_prefixes": list(read_prefixes), "id_prefixes": list(id_prefixes)}
+    for key, texts in limits.items():
+        if texts and (fault := fault_of_prefixes(key, texts, role)):
+            raise UsageError(f"{_FLAGS[key]} {fault}")
     text, callers = _read(file, missing_ok=True)
     if name in callers.by_name:
         raise UsageError(f"{file} has a caller {name} (choose another name, or revoke it first)")
@@ -61,11 +78,13 @@ def add(
         "role": role,
         "accounts": list(accounts),
         "prefixes": list(prefixes),
+        **limits,
         "token": token and hash_token(token),
     }
     lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in values.items() if value]
+    entry = "\n".join([_header(name), *lines, ""])
     # The caller is added only if its token has reached the user, because it cannot be shown again.
-    with replacing({file: ("\n".join([text or HEAD, _header(name), *lines, ""]).encode(), None)}):
+    with replacing({file: (f"{text or HEAD}\n{entry}".encode(), None)}):
         if token_file is not None:
             write_new_files({str(token_file): f"{token}\n"}, mode=0o600)
         elif token:
@@ -73,7 +92,34 @@ def add(
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
     if Role(role) is Role.MANAGER:
         tell(MANAGER_NOTE)
+    if read_prefixes or id_prefixes:
+        for note in _notes_on_tenant(parse_callers(entry, str(file)).by_name[name].rights, callers):
+            tell(f"note: {note}\n")
     return Exit.OK
+
+
+def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
+    """Say where the limits of a new tenant do less than its operator may expect."""
+    within = rights.read_prefixes
+    if within and rights.role in WITH_ACCOUNTS:
+        own = [*sorted(rights.accounts - {OPENING_ACCOUNT}), *rights.prefixes]
+        if unseen := [one for one in own if not one.startswith(within)]:
+            yield f"it may pay from {', '.join(unseen)} outside its read prefixes, and refusals show what is too much"
+        if rights.role is Role.MANAGER or OPENING_ACCOUNT in rights.accounts:
+            yield "it can create money, and so find any balance by testing which payments pass the limit of 64 bits"
+        if not rights.id_prefixes:
+            yield "without --id-prefix it can use up the ids of others, and learn which ones are taken"
+    for key, flag in _FLAGS.items():
+        pairs = (
+            f"{flag} {own!r} overlaps {theirs!r} of {other.name}"
+            for other in others.by_name.values()
+            for theirs in getattr(other.rights, key)
+            for own in getattr(rights, key)
+            if own != theirs and (own.startswith(theirs) or theirs.startswith(own))
+        )
+        if overlap := next(pairs, ""):
+            yield f'{overlap} (to keep tenants apart, end each prefix with a separator such as ":")'
+    yield "an older bankd refuses the whole file now (upgrade every node before you copy it)"
 
 
 def _print_token(token: str, name: str) -> None:
@@ -112,6 +158,7 @@ def show(file: Path, *, as_table: bool) -> int:
             "role": caller.rights.role.value,
             "accounts": sorted(caller.rights.accounts),
             "prefixes": list(caller.rights.prefixes),
+            **{key: list(getattr(caller.rights, key)) for key in _FLAGS if getattr(caller.rights, key)},
             "token": bool(caller.token),
         }
         for caller in callers.by_name.values()
@@ -121,10 +168,19 @@ def show(file: Path, *, as_table: bool) -> int:
         return Exit.OK
     width = max((len(caller) for caller in callers.by_name), default=0)
     for caller in callers.by_name.values():
-        accounts = ", ".join([*sorted(caller.rights.accounts), *(f"{prefix}..." for prefix in caller.rights.prefixes)])
+        rights = caller.rights
+        parts = [
+            ", ".join([*sorted(rights.accounts), *_with_dots(rights.prefixes)]),
+            f"sees only {', '.join(_with_dots(rights.read_prefixes))}" if rights.read_prefixes else "",
+            f"ids {', '.join(_with_dots(rights.id_prefixes))}" if rights.id_prefixes else "",
+        ]
         proof = "token" if caller.token else "certificate"
-        print(f"{caller.name:<{width}}  {caller.rights.role.value:<8}  {proof:<11}  {accounts}".rstrip())
+        print(f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}".rstrip())
     return Exit.OK
+
+
+def _with_dots(prefixes: Sequence[str]) -> list[str]:
+    return [f"{prefix}..." for prefix in prefixes]
 
 
 def _header(name: str) -> str:

@@ -61,6 +61,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} clients, and soon refuses new ones"
+      - alert: BankHoldsNearlyTooMany
+        # It has no delay, because one busy caller can fill the room up to 0.9 within a minute. There refusals begin.
+        expr: max by (job) (bank_ledger_holds_open / bank_ledger_holds_open_max * bank_raft_is_leader) > 0.75
+        labels: {severity: warning}
+        annotations:
+          summary: Open holds take {{ $value | humanizePercentage }} of their limit, and from 90% on new ones are refused
+      - alert: BankHoldsOverdue
+        # By their age, because on a busy bank some are due at every moment. A follower may only lag behind.
+        expr: max by (job) (bank_ledger_holds_overdue_seconds * bank_raft_is_leader) > 60
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: A hold was due {{ $value | humanizeDuration }} ago, and its money is still reserved
       - alert: BankDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(bank_log_write_seconds_bucket[5m]))) > 0.1
         for: 2m

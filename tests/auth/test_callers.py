@@ -46,7 +46,33 @@ FAULTS = [
     ("[a]\nrole = 'teller'\nprefixes = ['']", 'f [a] prefixes: is not a list of texts (as in ["shop"])'),
     ("[a]\nrole = 'reader'\naccounts = ['x']", "f [a] accounts: is for tellers and managers only (remove it)"),
     ("[a]\nrole = 'admin'\ntoken = 'secret'", "f [a] token: is no hash of a token (bankd token add makes one)"),
-    ("[a]\nrole = 'admin'\ntokn = 'x'", "f [a] tokn: is not a known key (one of role, accounts, prefixes, token)"),
+    (
+        "[a]\nrole = 'admin'\ntokn = 'x'",
+        "f [a] tokn: is not a known key (one of role, accounts, prefixes, read_prefixes, id_prefixes, token)",
+    ),
+    *[
+        (
+            f"[a]\nrole = 'reader'\n{key} = {value}",
+            f'f [a] {key}: is not a list of one or more texts (as in ["shop-"]; for no limit, leave it out)',
+        )
+        for key, value in (("read_prefixes", "[]"), ("read_prefixes", "'a:'"), ("id_prefixes", "[1]"))
+    ],
+    (
+        "[a]\nrole = 'reader'\nread_prefixes = ['a:', '']",
+        "f [a] read_prefixes: '' is not a prefix (1 to 128 bytes of UTF-8 without control characters)",
+    ),
+    (
+        f"[a]\nrole = 'admin'\nid_prefixes = ['{'é' * 33}']",
+        f"f [a] id_prefixes: '{'é' * 33}' is not a prefix (1 to 64 bytes of UTF-8 without control characters)",
+    ),
+    (
+        "[a]\nrole = 'reader'\nread_prefixes = ['@']",
+        "f [a] read_prefixes: '@' names accounts of the system, which belong to no tenant (leave it out)",
+    ),
+    (
+        "[a]\nrole = 'operator'\nread_prefixes = ['a:']",
+        "f [a] read_prefixes: cannot limit an operator, who may copy the whole bank (choose reader, teller or manager)",
+    ),
 ]
 
 

@@ -15,9 +15,10 @@ MAY = {
     "CREATE_ACCOUNT": "tma", "GET_BALANCE": "rtmoa", "TRANSFER": "tma", "GET_TRANSFER_STATUS": "rtmoa",
     "SUBMIT_TRANSFERS": "tma", "GET_ACCOUNT": "rtmoa", "LIST_ACCOUNTS": "rtmoa", "LIST_TRANSFERS": "rtmoa",
     "LIST_CHANGES": "rtmoa", "GET_NODE_STATUS": "rtmoa", "SUBMIT_TRANSACTIONS": "tma", "GET_TRANSACTION": "rtmoa",
-    "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa", "DRY_RUN": "rtmoa",
+    "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa", "DRY_RUN": "rtmoa", "GET_HOLD": "rtmoa", "LIST_HOLDS": "rtmoa",
+    "LIST_CLOSED_PERIODS": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
-    "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa",
+    "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa", "READ_BLOCKS": "rtmoa",
 }  # fmt: skip
 
 
@@ -98,10 +99,25 @@ LEGS = [
     (leg("check", "shop-1", balance_min=0), "tom"),
     (leg("check", "rich", balance_min=0), ""),
     (leg("currency", currency="JPY", exponent=0), ""),
+    (leg("close_period", last_day="2026-11-30"), ""),
+    (leg("hold", "shop-1", "rich", up_to=True, never_expires=True), "tom"),
+    (leg("hold", "rich", "shop-1"), ""),
+    (leg("hold", "shop-1", "rich", force=True), "m"),
+    (leg("hold", "rich", "shop-1", force=True), ""),
+    (leg("capture", "rich", "shop-1", hold="h"), "tom"),
+    (leg("capture", "rich", "shop-1", hold="h", force=True), "m"),
+    (leg("capture", "shop-1", "rich", hold="h"), ""),  # it would release the rest
+    (leg("capture", "shop-1", "rich", hold="h", force=True), ""),
+    (leg("capture", "shop-1", "rich", hold="h", keep_open=True), "tom"),
+    (leg("capture", "shop-1", "rich", hold="h", rest=True), "tom"),
+    (leg("capture", "shop-1", "rich", hold="h", rest=True, force=True), "m"),
+    (leg("capture", "rich", "poor", hold="h", rest=True), ""),
+    (leg("release", "rich", "shop-1", hold="h"), "tom"),
+    (leg("release", "shop-1", "rich", hold="h", rest=True), ""),
     *[
         (leg(kind, account, **setting), may)
         for kind in ("open", "update")
-        for setting in ({"floor": 0}, {"ceiling": 0}, {"state": "open"})
+        for setting in ({"floor": 0}, {"ceiling": 0}, {"state": "open"}, {"velocity": "none"})
         for account, may in (("shop-2", "m"), ("rich", ""))
     ],
 ]
@@ -116,13 +132,39 @@ def test_each_leg_needs_its_account_and_its_role(asked, may):
         "a": Rights(Role.ADMIN),
     }
     found = {name: check_call(one, Method.SUBMIT_TRANSACTIONS, transactions(asked)) for name, one in callers.items()}
-    assert found == {name: None if name in may + "a" else PERMISSION_DENIED for name in callers}
+    assert {name for name, refusal in found.items() if refusal is None} == {*may, "a"}
+    for refusal in filter(None, found.values()):
+        assert (refusal.code, refusal.reason) == (PERMISSION_DENIED.code, PERMISSION_DENIED.reason)
+        assert refusal.metadata == {"transaction": "t2", "leg": "2"}
+
+
+NEEDS = [
+    (leg("hold", "rich", "shop-1"), "the account 'rich'"),
+    (leg("capture", "rich", "poor"), "the account 'rich' or 'poor'"),
+    (leg("capture", "shop-1", "rich"), "the account 'rich', because a final capture of an amount releases the rest"),
+    (leg("release", "shop-1", "rich"), "the account 'rich', because only the target of a hold may release it"),
+    (leg("open", "shop-1", velocity="none", floor=0), "the role manager, because it has floor and velocity"),
+    (leg("currency", currency="JPY"), "the role admin"),
+    (leg("close_period", last_day="2026-11-30"), "the role admin"),
+]
+
+
+@pytest.mark.parametrize(("asked", "needed"), NEEDS, ids=str)
+def test_refusal_says_what_the_leg_needs(asked, needed):
+    message = check_call(TELLER, Method.SUBMIT_TRANSACTIONS, transactions(asked)).message
+    assert message.startswith(f"this caller may not make this call: leg 2 of 't2' needs {needed}")
 
 
 def test_force_skips_only_the_rules_of_the_accounts_of_a_manager():  # K29
     forced = transactions(*[leg("transfer", "shop-1", target, force=True) for target in ("shop-2", "fees", "tax")])
     assert unforced_accounts(Rights(Role.MANAGER, frozenset({"fees"}), ("shop-",)), forced) == {"tax"}
     assert not unforced_accounts(Rights(Role.ADMIN), forced)
+
+
+def test_forced_holds_and_captures_skip_no_rule_of_the_other_account():  # K29
+    legs = [leg("hold", "shop-1", "hotel", force=True), leg("capture", "ann", "shop-1", force=True)]
+    forced = transactions(*legs, leg("capture", "bob", "shop-1"))
+    assert unforced_accounts(Rights(Role.MANAGER, prefixes=("shop-",)), forced) == {"hotel", "ann"}
 
 
 def test_teller_without_accounts_transfers_nothing():

@@ -105,13 +105,14 @@ def test_image_runs_commands_that_exist():
         assert done.stderr.startswith("error: CONFIG_INVALID: bankd.toml"), "no file is there"
 
 
-def test_image_has_every_extra():
+def test_image_has_every_extra_that_a_command_needs():
     """It has no pip, with which an operator could add one."""
     installed = re.search(r'"/src\[(.*)\]"', (DEPLOY.parent / "Dockerfile").read_text())[1]
     project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]
-    assert set(installed.split(",")) == set(project["optional-dependencies"])
+    assert set(installed.split(",")) == set(project["optional-dependencies"]) - {"temporal"}
 
 
+@pytest.mark.long
 def test_compose_starts_nodes_and_a_gateway_with_what_its_setup_has_written(tmp_path, monkeypatch):
     services = COMPOSE["services"]
     (script,) = services["setup"]["command"]

@@ -78,6 +78,23 @@ def move(source, target, amount):
     return leg("transfer", source=source, target=target, amount=str(amount))
 
 
+def step(kind, source="~a", target="~b", **fields):
+    """A hold, a capture or a release."""
+    return leg(kind, source=source, target=target, **fields)
+
+
+def get_hold(hold):
+    return Call("GetHold", {"hold": hold})
+
+
+def list_holds(name, **conditions):
+    return Call("ListHolds", {"account": {"id": name}, **conditions})
+
+
+def denied(number, needed, tx_id="~t"):
+    return Refused("PERMISSION_DENIED", "PERMISSION_DENIED", (needed,), {"transaction": tx_id, "leg": str(number)})
+
+
 def by(role, call):
     return attrs.evolve(call, caller=role)
 
@@ -281,6 +298,12 @@ CASES = {
     ],
 }
 
+DONE = {"outcome": {"status": "COMMITTED_OK"}}
+HELD = [*TWO_ACCOUNTS, (transaction("~h", step("hold", amount="60")), DONE)]
+EXCEEDED = {"status": "COMMITTED_LIMIT_EXCEEDED", "reason": "HOLD_EXCEEDED", "available": "60"}
+NOTHING_OUT = {"direction": "out", "period": "month", "count": "0", "utc_offset_minutes": -300}
+TOO_FAST = {"reason": "VELOCITY_EXCEEDED", "exceeded": {"limit": NOTHING_OUT, "count": "0"}}
+
 TRANSACTION_CASES = {
     "K24 a refused transaction names its leg, and moves nothing": [
         *TWO_ACCOUNTS,
@@ -301,6 +324,70 @@ TRANSACTION_CASES = {
         (Call("GetTransaction", {"tx_id": "~t"}), {"row": {"kind": "open", "caller": "teller"}}),
         (transfer("~a", "~x", 1, "~u"), NO_ACCOUNT),
         (status("~u"), {"caller": "admin"}),
+    ],
+    "K38 a hold reserves money, which no other leg can spend": [
+        *HELD,
+        (balance("~a"), {"balance": "100", "held": "60", "incoming": "0", "available": "40"}),
+        (account("~b"), {"account": {"balance": "0", "held": "0", "incoming": "60", "available": "0"}}),
+        (transfer("~a", "~b", 41, "~t"), {**POOR, "available": "40"}),
+        (transaction("~u", step("hold", amount="99", up_to=True)), {"outcome": {"amounts": ["40"]}}),
+        (Call("SumBalances", {"prefix": "~"}), {"sum": {"balance": "100", "held": "100", "incoming": "100"}}),
+        (status("~h"), Refused("FAILED_PRECONDITION", "NOT_A_TRANSFER")),
+        (history("~b"), {"ids": ["~t"]}),
+        (history("~b", kinds=["hold"]), {"ids": ["~h", "~u"]}),
+        (transaction("~v", step("hold", amount="1", expires_in_ms="0")), invalid("LEG_INVALID", "never_expires")),
+    ],
+    "K39 a hold is captured and released in parts, and ends once": [
+        *HELD,
+        (transaction("~c", step("capture", hold="~h", amount="61")), {"outcome": EXCEEDED}),
+        (transaction("~d", step("capture", hold="~h", amount="10", keep_open=True)), DONE),
+        (transaction("~r", step("release", hold="~h", amount="5")), DONE),
+        (transaction("~e", step("capture", hold="~h", amount="40")), DONE),
+        (transaction("~f", step("capture", hold="~h", rest=True)), {"outcome": {"reason": "HOLD_NOT_OPEN"}}),
+        (status("~e"), {"status": "COMMITTED_OK", "amount": "40", "hold": "~h", "held": "0", "released": "5"}),
+        (history("~b", statuses=["COMMITTED_OK"]), {"ids": ["~d", "~e"]}),
+        (balance("~a"), {"balance": "50", "held": "0", "available": "50"}),
+        (transaction("~g", step("release", rest=True)), invalid("LEG_INVALID", "hold")),
+    ],
+    "K39 only its target may end a hold without paying it": [
+        (create("mine", 100), {}),  # the account of the teller and the manager, which other tests open, too
+        (create("~a", 100), CREATED),
+        (transaction("~h", step("hold", "~a", "mine", amount="60")), DONE),
+        (by("teller", transaction("~t", step("hold", "~a", "mine", amount="1"))), denied(1, "the account '~a'")),
+        (by("teller", transaction("~t", step("release", "~a", "mine", hold="~h", rest=True))), DONE),
+        (
+            by("teller", transaction("~u", move("mine", "~a", 1), step("release", "mine", "~a", hold="~h", rest=True))),
+            denied(2, "only the target", "~u"),
+        ),
+        (
+            by("manager", transaction("~u", step("capture", "mine", "~a", hold="~h", amount="1"))),
+            denied(1, "keep_open", "~u"),
+        ),
+        (by("teller", transaction("~u", leg("update", account="mine", velocity={}))), denied(1, "manager", "~u")),
+    ],
+    "K41 holds are read one by one, and listed by page": [
+        *HELD,
+        (transaction("~i", step("hold", amount="1", never_expires=True), step("hold", amount="2")), DONE),
+        (by("reader", get_hold("~i#1")), {"hold": {"state": "open", "expires_ns": "0", "caller": "admin"}}),
+        (by("reader", list_holds("~b", limit=2)), {"hold ids": ["~h", "~i#1"], "next_after": "~i#1"}),
+        (transaction("~c", step("capture", hold="~h", amount="45")), DONE),
+        (get_hold("~h"), {"hold": {"state": "captured", "captured": "45", "released": "15"}, "row": {"asked": "60"}}),
+        (list_holds("~a"), {"hold ids": ["~i#1", "~i#2"], "next_after": ""}),
+        (get_hold("~i"), not_found("HOLD_NOT_FOUND", "~i")),
+        (get_hold(""), invalid("HOLD_INVALID")),
+        (list_holds("~x"), not_found("ACCOUNT_NOT_FOUND", "~x")),
+        (list_holds("~a", limit=1001), invalid("LIMIT_OUT_OF_RANGE", "1000")),
+    ],
+    "K43 a refusal names the velocity limit, and what is used": [
+        *TWO_ACCOUNTS,
+        (transaction("~l", leg("update", account="~a", velocity={"limits": [NOTHING_OUT]})), DONE),
+        (transfer("~a", "~b", 1, "~t"), {"status": "COMMITTED_LIMIT_EXCEEDED", **TOO_FAST}),
+        (status("~t"), TOO_FAST),
+        (submit(("~u", "~a", "~b", 1)), {"detail": TOO_FAST}),
+        (transaction("~v", step("hold", amount="1")), {"outcome": TOO_FAST}),
+        (transaction("~m", leg("update", account="~a", velocity={"limits": [{}]})), invalid("VELOCITY_INVALID")),
+        (transaction("~m", leg("update", account="~a", velocity={})), DONE),
+        (transfer("~a", "~b", 1, "~w"), OK),
     ],
 }
 CASES |= TRANSACTION_CASES
@@ -435,5 +522,9 @@ RESTART_CASES = {
 ELSEWHERE = {
     "K14": "tests/core/ledger and tests/storage",
     "K18": "the messages in this table may change",
-    **{f"K{number}": "tests/core/ledger" for number in (23, *range(25, 34), 35, 36, 37)},
+    **{f"K{number}": "tests/core/ledger" for number in (23, *range(25, 34), 35, 36, 37, 42, 44, 45, 46)},
+    "K47": "tests/snapshot/test_references.py",
+    "K48": "tests/core/ledger/reads/test_past_balances.py",
+    **dict.fromkeys(("K49", "K50"), "tests/node/admission/test_tenants.py"),
+    "K40": "test_holds.py, and tests/core",
 }

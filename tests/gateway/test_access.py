@@ -32,6 +32,9 @@ CALLS = {
     "ListCurrencies": lambda bank, name: ask(bank, "ListCurrencies"),
     "SumBalances": lambda bank, name: ask(bank, "SumBalances"),
     "DryRun": lambda bank, name: ask(bank, "DryRun", calls=[{"submit_transactions": check(name)}]),
+    "GetHold": lambda bank, name: ask(bank, "GetHold", hold="h1"),
+    "ListHolds": lambda bank, name: ask(bank, "ListHolds"),
+    "ListClosedPeriods": lambda bank, name: ask(bank, "ListClosedPeriods"),
 }
 
 
@@ -53,6 +56,8 @@ def money(secured):
         bank.create("mine", 100)
         bank.create("b")
         bank.transfer("mine", "b", 1, "t1")
+        hold = {"hold": {"source": "mine", "target": "b", "amount": 1}}
+        ask(bank, "SubmitTransactions", transactions=[{"tx_id": "h1", "legs": [hold]}])
 
 
 @pytest.mark.parametrize("port", ["tls_address", "node_tls_address"])

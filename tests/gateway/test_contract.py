@@ -195,7 +195,9 @@ def check(client, call, answer, expected):
         answer["sum of the balances"] = sum(int(account["balance"]) for account in answer["accounts"])
     if "ids" in expected:
         answer["ids"] = [tx_id_of(one) for one in answer["transfers"]]
-    for first in expected.keys() & {"outcome", "row", "sum"}:
+    if "hold ids" in expected:
+        answer["hold ids"] = [one["id"] for one in answer["holds"]]
+    for first in expected.keys() & {"detail", "outcome", "row", "sum"}:
         answer[first] = answer[f"{first}s"][0]
     if "changed" in expected:
         answer["changed"] = [
@@ -205,8 +207,12 @@ def check(client, call, answer, expected):
     for field, value in expected.items():
         if field == "message" and client in WITHOUT_MESSAGES:
             continue
-        found = answer[field]
-        assert (found if not isinstance(value, dict) else {key: found[key] for key in value}) == value, (call, answer)
+        assert named_part(answer[field], value) == value, (call, answer)
+
+
+def named_part(found, expected):
+    """Leave out the fields that are not expected, at any depth."""
+    return {key: named_part(found[key], one) for key, one in expected.items()} if isinstance(expected, dict) else found
 
 
 def check_same_outcome(recorded, call, answer):

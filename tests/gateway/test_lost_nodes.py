@@ -7,6 +7,8 @@ from bankd.demo.local_cluster import LocalCluster
 from bankd.pb import bank_pb2
 from tests.gateway.harness.calls import Bank
 
+pytestmark = pytest.mark.long
+
 TRANSFERS_EACH = 20
 WRITES_MAX = 20
 

@@ -5,15 +5,17 @@ from threading import Event
 import grpc
 import pytest
 
+from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.grpc_api import rpc_handlers
 from bankd.grpc_api.errors import TRANSACTION_UNKNOWN_MESSAGE
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.pb import bank_pb2, ledger_pb2, ledger_pb2_grpc
 from bankd.wire.methods import Method
 from tests.client.fake_server import DropAfter, Hold, NeverAnswer
 from tests.gateway.harness.calls import DEADLINE_S, Bank, refused, transfer_request
 from tests.gateway.harness.threaded import GatewayThread
 from tests.gateway.in_node.test_transactions import YEN, move, outcomes, recorded, submit
+from tests.snapshot.shop import pay
 
 PATH = "/bank.v1.LedgerService/"
 
@@ -42,6 +44,22 @@ def test_transactions_of_many_calls_travel_together_and_get_the_answers_that_the
     release.set()
     assert [outcomes(future.result()) for future in futures] == alone
     assert len(node.requests) <= 3
+
+
+def test_a_list_by_caller_has_only_its_rows_and_its_page_token_fits_no_other_caller(node, channel):  # K47
+    list_transfers = ledger_pb2_grpc.LedgerServiceStub(channel).ListTransfers
+    for number, caller in enumerate(["shop", "", "shop2", "shop"]):
+        node.bank.apply(SubmitTransactions([Transaction(f"t{number}", [pay("a", "b", 1)])], caller=caller))
+
+    def page(caller, token=""):
+        return list_transfers(ledger_pb2.ListTransfersRequest(caller=caller, limit=1, page_token=token))
+
+    first = page("shop")
+    second = page("shop", first.next_page_token)
+    assert [row.client_tx_id for row in [*first.transfers, *second.transfers]] == ["t0", "t3"]
+    assert not second.next_page_token
+    assert refused(lambda: page("shop2", first.next_page_token)).reason == "PAGE_TOKEN_INVALID"
+    assert refused(lambda: page("x" * 129)).reason == "CALLER_INVALID"
 
 
 def test_transfer_has_its_reason_and_only_a_currency_that_the_bank_has(channel):
@@ -83,6 +101,7 @@ def test_older_node_gets_no_call_of_which_it_would_ignore_a_part(node, channel):
         ("ListAccounts", {"labels": {"a": "b"}}),
         ("ListTransfers", {"kinds": ["open"]}),
         ("ListTransfers", {"reference": "r"}),
+        ("ListTransfers", {"caller": "shop"}),
         ("ListTransfers", {"value_date_min": "2026-11-30"}),
         ("ListTransfers", {"value_date_max": "2026-11-30"}),
         ("ListChanges", {"kinds": ["open"]}),

@@ -163,6 +163,19 @@ def test_it_makes_transactions_and_the_checkout_in_its_readme_pays_once(tmp_path
             assert run_example("example_checkout", folder, address) == "[ 'order-7#1', 'order-7#2' ] 9700n\n"
 
 
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.usefixtures("typescript")
+def test_it_makes_holds_and_the_card_payment_in_its_readme_pays_once(tmp_path):
+    with LocalCluster(tmp_path, name="main", nodes=1, grpc=True) as cluster:
+        cluster.start()
+        [address] = cluster.grpc_addresses.values()
+        run("node", "--test", "build/holds.test.mjs", BANK_GATEWAY=address)
+        for folder in (tmp_path / "first", tmp_path / "second"):
+            folder.mkdir()
+            assert run_example("example_card", folder, address) == "captured 6000n 21600n\n"
+
+
 @pytest.mark.usefixtures("typescript")
 def test_an_invalid_transfer_of_many_fails_alone(bank, gateway_address, name):
     source, target = f"{name}-a", f"{name}-b"

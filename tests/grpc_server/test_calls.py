@@ -125,10 +125,12 @@ def test_open_calls_of_all_hosts_hold_a_bounded_number_of_bytes(client):
 def test_many_connections_of_one_host_leave_room_for_the_calls_of_others(client, part):
     client.service.open_bytes_max = 10**6
     client.service.request_bytes_max = 10**6
+    senders = []  # a service forgets a host once the garbage collector has taken all its calls
 
     def refused(host):
         """Whether a new connection may not begin a call."""
         sender = Client()
+        senders.append(sender)
         sender.service = client.service
         sender.host = host
         if part == "metadata":

@@ -36,6 +36,64 @@ def test_new_manager_comes_with_its_two_dangers(capsys):
     assert parse_callers(FILE.read_text(), "").by_name["risk"].rights == Rights(Role.MANAGER, prefixes=("shop-",))
 
 
+def test_tenant_is_added_and_listed_with_its_prefixes(capsys):
+    assert (
+        main(
+            [
+                "token",
+                "add",
+                "a",
+                "--role",
+                "teller",
+                "--prefix",
+                "a:",
+                "--read-prefix",
+                "a:",
+                "--read-prefix",
+                "b:",
+                "--id-prefix",
+                "a-",
+            ]
+        )
+        == 0
+    )
+    rights = parse_callers(FILE.read_text(), "").by_name["a"].rights
+    assert rights == Rights(Role.TELLER, prefixes=("a:",), read_prefixes=("a:", "b:"), id_prefixes=("a-",))
+    assert capsys.readouterr().err.count("note:") == 1  # about older nodes
+    assert main(["token", "list"]) == 0
+    assert capsys.readouterr().out == "a  teller    token        a:...; sees only a:..., b:...; ids a-...\n"
+    assert main(["token", "list", "-o", "json"]) == 0
+    [listed] = json.loads(capsys.readouterr().out)
+    assert (listed["read_prefixes"], listed["id_prefixes"]) == (["a:", "b:"], ["a-"])
+
+
+@pytest.mark.parametrize(
+    ("words", "note"),
+    [
+        ("teller --prefix b --read-prefix b: --id-prefix b-", "it may pay from b outside its read prefixes"),
+        ("teller --account @opening --read-prefix b: --id-prefix b-", "find any balance"),
+        ("manager --prefix b: --read-prefix b: --id-prefix b-", "find any balance"),
+        ("teller --prefix b: --read-prefix b:", "without --id-prefix"),
+        ("reader --read-prefix shop10", "--read-prefix 'shop10' overlaps 'shop1' of first"),
+        ("teller --id-prefix s", "--id-prefix 's' overlaps 's1' of first"),
+    ],
+)
+def test_limits_of_a_tenant_that_leave_a_gap_come_with_a_note(capsys, words, note):
+    main(["token", "add", "first", "--role", "reader", "--read-prefix", "shop1", "--id-prefix", "s1"])
+    assert note not in capsys.readouterr().err
+    assert main(["token", "add", "second", "--role", *words.split()]) == 0
+    assert note in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "words", ["admin --read-prefix=a", "reader --read-prefix=", "reader --read-prefix=@o", "teller --id-prefix=\udcff"]
+)
+def test_prefix_that_cannot_work_is_refused(capsys, words):
+    assert main(["token", "add", "a", "--role", *words.split()]) == 2
+    assert words.split()[1].partition("=")[0] in capsys.readouterr().err
+    assert not FILE.exists()
+
+
 def test_token_goes_to_a_new_file_that_only_its_owner_reads(capsys):
     words = ["--role", "reader", "--token-file", "web.token"]
     assert main(["token", "add", "web", *words]) == 0

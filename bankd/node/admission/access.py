@@ -82,6 +82,8 @@ class Access:
         self._callers = parse_callers(text, self._path)
         self._loaded = text
         log.info("callers_loaded count=%d", len(self._callers.by_name))
+        if not self._required and any(caller.rights.is_tenant for caller in self._callers.by_name.values()):
+            log.warning("tenants_not_enforced why=%r", "a caller without a token may do everything (set auth.required)")
 
     def check_hello(self, theirs: Hello) -> Refusal | None:
         """Return why a client is refused, or None. A token must be valid, even if none is required."""

@@ -1,12 +1,13 @@
 """Check a write against its caller's rights, and make the origin that goes with it (wire/origins.py).
 
-The write of a teller or manager must be decoded for that. That of an admin is not, so a follower forwards it unread.
+The write of a teller, a manager or a tenant must be decoded for that. That of another admin is not, so a follower
+forwards it unread.
 The calls in a dry run are checked by the same rules, but only to say what would happen.
 """
 
 import attrs
 
-from bankd.auth.roles import WITH_ACCOUNTS, Rights, check_call, unforced_accounts
+from bankd.auth.roles import TELLERS, WITH_ACCOUNTS, Rights, check_call, unforced_accounts
 from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.ledger.queries import DryRun
 from bankd.core.versions import Versions
@@ -23,7 +24,7 @@ def authorize_write(
 ) -> tuple[Request | Refusal | None, bytes]:
     """Return why the write is refused, or else its request if that is already decoded. Return its origin, too."""
     origin = origin_of(rights.caller)
-    if rights.role not in WITH_ACCOUNTS:
+    if rights.role not in (TELLERS if rights.is_tenant else WITH_ACCOUNTS):
         return check_call(rights, method) or _check_size(len(body)), origin
     request = decode_request(method, body, versions, origin)
     if not isinstance(request, Write):
@@ -32,19 +33,19 @@ def authorize_write(
         return refusal, origin
     if unforced := unforced_accounts(rights, request.command):
         origin = encode_origin(rights.caller, unforced)
-        return _check_size(len(body) + len(origin)), origin  # the request must be decoded again, with this origin
+        return _check_size(len(body) + len(origin)) or decode_request(method, body, versions, origin), origin
     return request, origin
 
 
 def with_rights(request: Request, rights: Rights | None) -> Request:
-    """Return a dry run with what follows from its caller's rights: a denial, and the accounts that it cannot force."""
+    """Return a dry run with what follows from its caller: a denial, or its name and the accounts it cannot force."""
     assert isinstance(request, Read), f"{request} is no read"
     query = request.query
     assert isinstance(query, DryRun), f"{query} is no dry run"
     if rights is None or any(check_call(rights, METHODS[type(one)], one) for one in query.commands):
         return attrs.evolve(request, query=attrs.evolve(query, is_denied=True))
     commands = [
-        attrs.evolve(one, unforced=frozenset(unforced_accounts(rights, one)))
+        attrs.evolve(one, caller=rights.caller, unforced=frozenset(unforced_accounts(rights, one)))
         if isinstance(one, SubmitTransactions)
         else one
         for one in query.commands

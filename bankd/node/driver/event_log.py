@@ -32,6 +32,9 @@ _LEVELS: Final = {
     SnapshotEvent.HISTORY_UNREADABLE: logging.ERROR,
     SnapshotEvent.INDEX_DAMAGED: logging.ERROR,
     SnapshotEvent.INDEX_NOT_TIDIED: logging.WARNING,
+    SnapshotEvent.REFERENCES_DAMAGED: logging.ERROR,
+    SnapshotEvent.REFERENCES_NOT_INDEXED: logging.WARNING,
+    SnapshotEvent.REFERENCES_INDEXED: logging.INFO,
     SnapshotEvent.DAMAGED: logging.ERROR,
     SnapshotEvent.RECEIVED: logging.INFO,
 }

@@ -43,6 +43,7 @@ from bankd.core.replica.events import (
 from bankd.errors import Code, NodeRemoved, Refusal
 from bankd.node.admission.access import Access
 from bankd.node.admission.supplies import Supplies
+from bankd.node.admission.tenants import result_as_seen
 from bankd.node.driver.calls import InternalCall, PendingCall
 from bankd.node.driver.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
 from bankd.node.driver.counters import Counters
@@ -130,6 +131,7 @@ class Node:
 
     def _init_storage(self, environment: Environment, opened: Opened, report_progress: Report) -> None:
         self.wal = opened.wal  # only the committer writes it
+        self._owns_process = environment.owns_process
         self.supplies = Supplies(opened.min_free_bytes)
         self.snapshot_manager = SnapshotManager(
             opened.store,
@@ -282,12 +284,13 @@ class Node:
             call.replies.writes_stall &= isinstance(result, Refusal)
             self.counters.count_ledger_refusals(result)
         refusal: Refusal | None
+        seen = result_as_seen(call.within, call.request, result) if call.within else result
         if call.rights is not None and (denied := call.check_rights()) is not None:
             refusal = attrs.evolve(denied, leader_id=self.replica.raft.leader_id or "")
-        elif isinstance(result, Refusal):
-            refusal = result
+        elif isinstance(seen, Refusal):
+            refusal = seen
         else:
-            refusal = call.replies.push_result(call.method, call.call_id, call.request, result)
+            refusal = call.replies.push_result(call.method, call.call_id, call.request, seen)
         if call.note is not None:
             call.note(refusal or result)
         if refusal is None:
@@ -317,7 +320,7 @@ class Node:
 
     def _snapshot_step_done(self, event: Event) -> None:
         """Report a finished step of the snapshot manager to the replica."""
-        if isinstance(event, SnapshotReceived):
+        if isinstance(event, SnapshotReceived) and self._owns_process:
             freeze_live_objects()
         self.loop.post(event)
 

@@ -9,11 +9,12 @@ from bankd.core.gossip.messages import MemberRole
 from bankd.core.gossip.ready import Member
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.ready import Role
+from bankd.core.replica.core import Replica
 from bankd.node.admission.supplies import clients_shortage, history_shortage
 from bankd.node.driver.loop import monotonic_ns
 from bankd.node.driver.node import Node
-from bankd.status import MemberStatus, MeshMember, MeshStatus, NodeStatus, SecurityStatus, Shortage
-from bankd.types import DirectoryId, LogIndex, NodeId
+from bankd.status import HoldsStatus, MemberStatus, MeshMember, MeshStatus, NodeStatus, SecurityStatus, Shortage
+from bankd.types import HOLDS_MAX, DirectoryId, LogIndex, NodeId
 
 NS_PER_US: Final = 1_000
 NS_PER_MS: Final = 1_000_000
@@ -69,6 +70,21 @@ def node_status(node: Node) -> NodeStatus:
         commit_p99_us=commit_p99_us,
         clock=replica.clock_status,
         sums=node.counters.sums,
+        holds=holds_status(replica) if ledger.holds_placed else None,
+    )
+
+
+def holds_status(replica: Replica) -> HoldsStatus:
+    """Count the holds. The log's time stands still while no entry is written, so the clock must tell what is due."""
+    ledger = replica.ledger
+    time_ns = max(ledger.last_time_ns, replica.clocks.checked_time_ns(monotonic_ns()))
+    first_due_ns = min(ledger.next_expiry_ns or time_ns, time_ns)
+    return HoldsStatus(
+        open=ledger.open_hold_count,
+        open_max=HOLDS_MAX,
+        overdue=ledger.due_hold_count(time_ns),
+        overdue_ms=(time_ns - first_due_ns) // NS_PER_MS,
+        placed=ledger.holds_placed,
     )
 
 

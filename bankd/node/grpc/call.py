@@ -42,13 +42,13 @@ class Call(RetryState):
     def is_write(self) -> bool:
         return self.method in WRITES
 
-    def name_opening(self, make_id: Callable[[], str]) -> None:
+    def name_opening(self, make_id: Callable[[], str], id_prefix: str) -> None:
         """Give a CreateAccount a request_id if it has none. Otherwise a retry would find that the account exists."""
         match decode_request(self.method, self.body):
             case Write(command=CreateAccount() as command):
                 self.opening = command
                 if command.request_id is None:
-                    self.body += request_id_field(make_id())
+                    self.body += request_id_field(id_prefix + make_id())
 
     def as_first_answer(self, body: bytes) -> bytes:
         """Clear `repeated` in the answer to a retry: an earlier try of this very call may have recorded the write."""

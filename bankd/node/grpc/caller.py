@@ -40,8 +40,15 @@ class Caller:
         """`take` gets the answers. `balances` counts the balances that wait in the bundles of all callers."""
         self.replies = _Answers(name, node.replica, take, balances)
         self._node = node
+        self._rights = rights
         self._session = Session(node, self.replies, rights=rights)
         self._clock = trio.lowlevel.current_clock().current_time
+
+    @property
+    def id_prefix(self) -> str:
+        """What an id that is made for this caller must begin with."""
+        rights = None if self._rights is None else self._rights()
+        return rights.id_prefixes[0] if rights is not None and rights.id_prefixes else ""
 
     def send(self, call: Call) -> None:
         is_counted, call.is_counted = call.is_counted, False
@@ -50,7 +57,10 @@ class Caller:
     def send_bundle(self, calls: Sequence[Call]) -> Sequence[Call]:
         """Send calls of one method as one request, with the latest of their deadlines. Return those that go alone."""
         method = calls[0].method
-        if method is Method.GET_BALANCE and self.replies.balances.waiting + len(calls) > BALANCES_WAITING_MAX:
+        if method is Method.GET_BALANCE and (
+            self.replies.balances.waiting + len(calls) > BALANCES_WAITING_MAX
+            or not self._session.sees_all  # The session would not see which accounts the bundle asks for.
+        ):
             return calls
         allowed = calls[: self._node.rates.count(self.replies.caller, self._clock(), len(calls))]
         for call in allowed:

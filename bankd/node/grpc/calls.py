@@ -93,8 +93,6 @@ class NodeCalls:
         if self._closed:
             self._fail(call, closed_error)
             return nothing
-        if method is Method.CREATE_ACCOUNT:
-            call.name_opening(self._make_id)
         if is_write and self._groups.must_hold:
             self._hold(call)
         else:
@@ -206,6 +204,8 @@ class NodeCalls:
             return
         if call.method in WRITES:
             self._groups.join(call)
+            if call.method is Method.CREATE_ACCOUNT and call.opening is None:
+                call.name_opening(self._make_id, caller.id_prefix)
         if call.tries == 1 and call.method in BUNDLED and len(call.body) <= BUNDLED_BYTES_MAX and not call.trace:
             self._unbundled[caller].append(call)
         else:

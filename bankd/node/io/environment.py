@@ -64,7 +64,8 @@ class Environment:
     """The machine, as a node sees it.
 
     `new_u64` draws numbers that must never repeat, and `random` those that only have to differ between nodes.
-    `cluster_version_max` is the newest cluster version that the node reads (`core.versions`).
+    `cluster_version_max` is the newest cluster version that the node reads (`core.versions`). Without
+    `owns_process` the node is a guest in another program, and leaves the garbage collector alone (process/heap.py).
     """
 
     listen: Callable[[str], Awaitable[list[trio.abc.Listener[Transport]]]]
@@ -82,6 +83,7 @@ class Environment:
     open_files_max: Callable[[], int]
     cluster_version_max: int = CLUSTER_VERSION_NEWEST
     history_file_rows: int = FILE_ROWS  # must be the same on every node
+    owns_process: bool = True
     service_manager: ServiceManager = ServiceManager()  # noqa: RUF009
     reload: AutoResetEvent = attrs.field(factory=AutoResetEvent)  # set on SIGHUP, to reload files
 

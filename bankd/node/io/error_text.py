@@ -6,7 +6,7 @@ nor fill the log.
 
 import os
 from contextlib import suppress
-from socket import gaierror
+from socket import AF_INET, AF_INET6, gaierror
 from typing import Final, TypeVar
 
 import trio
@@ -67,7 +67,7 @@ def peer_host(stream: trio.abc.Stream) -> str:
     if isinstance(stream, TlsStream):
         return peer_host(stream.transport)
     with suppress(OSError):
-        if isinstance(stream, TcpTransport):
+        if isinstance(stream, TcpTransport) and stream.socket.family in (AF_INET, AF_INET6):
             return str(stream.socket.getpeername()[0]).removeprefix("::ffff:")  # an IPv4 client of "[::]"
     return "?"
 

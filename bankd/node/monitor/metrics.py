@@ -14,8 +14,8 @@ from bankd.core.gossip.messages import MemberState
 from bankd.http.metrics import certificate_metrics, histogram_family
 from bankd.node.driver.counters import Counters
 from bankd.node.driver.node import Node
-from bankd.node.driver.view import UNSEEN, mesh_status, node_status
-from bankd.status import ClockStatus, ClockVerdict, MeshStatus, NodeStatus
+from bankd.node.driver.view import UNSEEN, holds_status, mesh_status, node_status
+from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MeshStatus, NodeStatus
 from bankd.tls.chain import Certificate
 from bankd.types import Reason
 from bankd.wire.methods import Method
@@ -57,8 +57,9 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     )
     for name, help_text, read in GAUGES:
         yield GaugeMetricFamily(name, help_text, float(read(status)))
-    yield CounterMetricFamily("bank_ledger_transfers", "Recorded transfers, alone or as legs.", status.transfers)
+    yield CounterMetricFamily("bank_ledger_transfers", "Recorded transfers and captures.", status.transfers)
     yield _currency_imbalances(status)
+    yield from _holds(status.holds or holds_status(node.replica))
     yield GaugeMetricFamily(
         "bank_disk_free_min_bytes", "With less free room than this, writes are refused.", node.supplies.disk.min_bytes
     )
@@ -109,6 +110,18 @@ def _currency_imbalances(status: NodeStatus) -> Metric:
     for one in status.sums or ():
         family.add_metric([one.currency or "default"], one.imbalance)  # no code has small letters
     return family
+
+
+def _holds(holds: HoldsStatus) -> Iterator[Metric]:
+    yield GaugeMetricFamily("bank_ledger_holds_open", "Holds that have not ended.", holds.open)
+    yield GaugeMetricFamily("bank_ledger_holds_open_max", "Holds that can be open at a time.", holds.open_max)
+    yield GaugeMetricFamily("bank_ledger_holds_overdue", "Open holds that are past their expiry time.", holds.overdue)
+    yield GaugeMetricFamily(
+        "bank_ledger_holds_overdue_seconds",
+        "How long ago the first overdue hold was due. 0 if there is none.",
+        holds.overdue_ms / MS_PER_S,
+    )
+    yield CounterMetricFamily("bank_ledger_holds_placed", "Holds that took effect.", holds.placed)
 
 
 def _clock(clock: ClockStatus) -> Iterator[Metric]:

@@ -6,7 +6,7 @@ unknown values are left out. `bankctl` asks every node, but this page has only w
 
 from collections.abc import Mapping
 
-from bankd.status import CurrencySum, MemberStatus, MeshStatus, NodeStatus
+from bankd.status import CurrencySum, HoldsStatus, MemberStatus, MeshStatus, NodeStatus
 from bankd.types import NodeId
 
 Row = dict[str, object]
@@ -24,8 +24,19 @@ def status_object(status: NodeStatus, mesh: MeshStatus) -> Row:
         "imbalance": str(status.imbalance),
         **({"sums": [_sum(one) for one in status.sums]} if status.sums else {}),
         "cluster_version": str(status.cluster_version),
+        **({} if status.holds is None else _holds(status.holds)),
         "node": status.node_id,  # the node that serves this page
         "nodes": [_row(status, member, versions) for member in status.members],
+    }
+
+
+def _holds(holds: HoldsStatus) -> Row:
+    return {
+        "open_holds": str(holds.open),
+        "open_holds_max": str(holds.open_max),
+        "overdue_holds": str(holds.overdue),
+        "overdue_holds_ms": str(holds.overdue_ms),
+        "placed_holds": str(holds.placed),
     }
 
 

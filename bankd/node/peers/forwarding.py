@@ -1,11 +1,14 @@
 """Pass the answer to a forwarded call on to its caller. `bankd/driver/forwarding.py` decides which answer that is."""
 
+from collections.abc import Callable
 from typing import Protocol
 
 from bankd.errors import Refusal
 from bankd.node.admission.audit import Note, forwarded_answer
 from bankd.types import frozen
 from bankd.wire.frames import Frame
+
+AsSeen = Callable[[Frame], Frame]  # returns what a tenant gets of an answer
 
 
 class Caller(Protocol):
@@ -27,13 +30,16 @@ class ForwardedCall:
     method: int
     deadline_s: float
     note: Note | None  # It gets the answer too, for the log.
+    as_seen: AsSeen | None = None
 
     def pass_answer(self, answer: Frame) -> None:
         """Queue the leader's answer for the next flush."""
         self.reply_to.forwarded_calls -= 1
         if self.note is not None:
             self.note(forwarded_answer(answer))
-        self.reply_to.push_forwarded(self.method, self.call_id, answer)
+        self.reply_to.push_forwarded(
+            self.method, self.call_id, answer if self.as_seen is None else self.as_seen(answer)
+        )
 
     def refuse(self, refusal: Refusal) -> None:
         self.reply_to.forwarded_calls -= 1

@@ -39,7 +39,7 @@ from bankd.node.io.sockets import is_refused
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import Transport
 from bankd.node.peers.address_book import AddressBook
-from bankd.node.peers.forwarding import Caller, ForwardedCall
+from bankd.node.peers.forwarding import AsSeen, Caller, ForwardedCall
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
@@ -139,11 +139,17 @@ class PeerLink:
             self.sender.flush()
 
     def forward(
-        self, frame: Frame, reply_to: Caller, deadline_s: float, note: Note | None = None, trace: bytes = b""
+        self,
+        frame: Frame,
+        reply_to: Caller,
+        deadline_s: float,
+        note: Note | None = None,
+        trace: bytes = b"",
+        as_seen: AsSeen | None = None,
     ) -> Refusal | None:
         """Queue a call for the next flush, marked as forwarded, without decoding it.
 
-        Its answer goes to `reply_to` and to `note`. `trace` is sent with it if the peer takes traces.
+        Its answer goes to `note`, and through `as_seen` to `reply_to`. `trace` is sent if the peer takes traces.
 
         Return why the call was not sent, or None. In that case it is answered exactly once.
         """
@@ -152,7 +158,7 @@ class PeerLink:
             return refusals.not_leader(self.peer)
         if sender.pending_bytes > FORWARDING_BYTES_MAX:
             return refusals.overloaded()
-        call = ForwardedCall(reply_to, reply_to.caller, frame.call_id, frame.method, deadline_s, note)
+        call = ForwardedCall(reply_to, reply_to.caller, frame.call_id, frame.method, deadline_s, note, as_seen)
         call_id, flags = self._forwarded.add(call), frame.flags | FLAG_HOPPED
         if isinstance(call_id, Refusal):
             return call_id

@@ -26,7 +26,7 @@ from bankd.storage.snapshots.format import decode_header
 from bankd.types import LogIndex, Term
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method
-from bankd.wire.snapshot_codec import decode_snapshot_part, encode_snapshot_read
+from bankd.wire.snapshots.calls import decode_snapshot_part, encode_snapshot_read
 
 log = logging.getLogger("bankd.node.history_repair")
 

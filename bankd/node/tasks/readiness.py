@@ -31,7 +31,7 @@ LEADER_S_MAX: Final = 10.0  # an election takes 1 to 2 s
 async def report_readiness(node: Node, service_manager: ServiceManager) -> None:
     """Set `node.has_caught_up` as soon as the node is ready, and tell systemd and the log."""
     is_told, alone_until_s = False, trio.current_time() + LEADER_S_MAX
-    while not await _can_read(node):
+    while not await can_read(node):
         if node.draining:
             return
         if not is_told and node.replica.raft.leader_id is None and trio.current_time() >= alone_until_s:
@@ -44,7 +44,8 @@ async def report_readiness(node: Node, service_manager: ServiceManager) -> None:
         service_manager.notify(STARTED)
 
 
-async def _can_read(node: Node) -> bool:
+async def can_read(node: Node) -> bool:
+    """Make a linearizable read, and return whether it was answered."""
     if node.replica.raft.leader_id is None:
         return False
     read = InternalCall(quiet=True)

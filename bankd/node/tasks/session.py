@@ -8,6 +8,7 @@ A request stays in the caller's own bytes until it is admitted, because these by
 The name of an authenticated caller goes beside them, as the origin of its write (wire/origins.py).
 """
 
+from functools import partial
 from typing import Final
 
 import attrs
@@ -15,6 +16,7 @@ import trio
 
 from bankd.auth.limits import Places
 from bankd.auth.roles import ADMINISTRATIVE, Rights, check_call
+from bankd.core.ledger.reads.within import Within
 from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
@@ -22,6 +24,7 @@ from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail, Note
+from bankd.node.admission.tenants import authorize_read, forwarded_as_seen
 from bankd.node.admission.writes import authorize_write, with_rights
 from bankd.node.driver.calls import PendingCall, answer_bytes
 from bankd.node.driver.node import SHUTTING_DOWN, Node
@@ -80,6 +83,12 @@ class Session:
     def has_rights(self) -> bool:
         return self._rights is None or self._rights() is not None
 
+    @property
+    def sees_all(self) -> bool:
+        """Whether its caller has no read prefixes."""
+        rights = None if self._rights is None else self._rights()
+        return rights is None or not rights.read_prefixes
+
     def take(self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False) -> None:
         """Handle a call that arrived at `now_s`. It gets exactly one answer, now or later.
 
@@ -92,8 +101,10 @@ class Session:
         node, replies = self._node, self.replies
         request: Request | Refusal | None = denied
         origin = call.origin
+        within: Within = ()
         if denied is None and self._rights is not None:
-            request, origin = self._authorize(call, self._rights())
+            request, origin = self._authorize(call, rights := self._rights())
+            within = () if rights is None else rights.read_prefixes
         if self.peer is not None and self.peer not in node.book.addresses:
             # The peer has a node's certificate but is no member, so no member has checked the call.
             self.refuse(call, refusals.not_leader(node.replica.raft.leader_id))
@@ -107,7 +118,7 @@ class Session:
         elif self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
             self.refuse(call, node.rates.refusal)
         elif call.method in LEADER_ONLY and not node.replica.leads:
-            self._forward(call, origin)
+            self._forward(call, origin, request, within)
         elif (refusal := (places := node.places_for(call.method)).check(replies.caller)) is not None:
             self.refuse(call, refusal)
         elif isinstance(
@@ -115,7 +126,7 @@ class Session:
         ):
             self.refuse(call, request)
         else:
-            self._submit(self._admit(call, request, places), int((now_s + _deadline_s(call)) * 1e9))
+            self._submit(self._admit(call, request, places, within), int((now_s + _deadline_s(call)) * 1e9))
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
@@ -131,15 +142,18 @@ class Session:
 
     def _authorize(self, call: IncomingCall, rights: Rights | None) -> tuple[Request | Refusal | None, bytes]:
         """Return why the client may not make this call, or else its request if that is decoded. Return its origin."""
-        if rights is None or call.method not in WRITES:
-            return check_call(rights, call.method), b""
         replica = self._node.replica
+        if rights is None or call.method not in WRITES:
+            refusal = check_call(rights, call.method)
+            if rights is None or refusal is not None or not rights.read_prefixes:
+                return refusal, b""
+            return authorize_read(rights, decode_request(call.method, call.body, replica.versions)), b""
         versions = replica.versions
         if not replica.leads:  # a follower may not have heard of a raise yet, so the leader decides what is too new
             versions = versions_under(versions.newest, versions.newest)
         return authorize_write(rights, call.method, call.body, versions)
 
-    def _forward(self, call: IncomingCall, origin: bytes) -> None:
+    def _forward(self, call: IncomingCall, origin: bytes, request: Request | None, within: Within) -> None:
         """Forward a call to the leader, or refuse it if that is not possible.
 
         The origin goes to every leader that knows origins, because the cluster version may be raised before the call
@@ -153,12 +167,13 @@ class Session:
             if origin and leader is not None and leader.cluster_version_max >= TRANSACTIONS_SINCE:
                 kind, body = CHECKED, join_checked(origin, body)
             frame = Frame(kind, call.flags, call.method, call.deadline_ms, call.call_id, body)
-            refusal = link.forward(frame, self.replies, trio.current_time() + _deadline_s(call), note, trace)
+            as_seen = partial(forwarded_as_seen, within, request) if within else None
+            refusal = link.forward(frame, self.replies, trio.current_time() + _deadline_s(call), note, trace, as_seen)
             self._node.receiver.unsent[link] = None
         if refusal is not None:
             self._refuse(call, refusal, note)
 
-    def _admit(self, call: IncomingCall, request: Request, places: Places) -> PendingCall:
+    def _admit(self, call: IncomingCall, request: Request, places: Places, within: Within) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
         replies, method, room = self.replies, call.method, answer_bytes(request)
         note = None if call.trace is None and method not in ADMINISTRATIVE else self._follow(call)[0]
@@ -168,7 +183,7 @@ class Session:
         rights = None if method in LEADER_ONLY else self._rights
         if rights is not None and method == DRY_RUN:
             request = with_rights(request, rights())
-        return PendingCall(replies, call.call_id, method, request, room, note, rights)
+        return PendingCall(replies, call.call_id, method, request, room, note, rights, within)
 
     def _submit(self, call: PendingCall, deadline_ns: int) -> None:
         """Queue an admitted call for the loop."""

@@ -7,7 +7,14 @@ from bankd.errors import Code, Refusal
 from bankd.grpc_api.change_streams import PATH, ChangeStreams
 from bankd.grpc_server.frames import WINDOW_BYTES_DEFAULT, ErrorCode, encode_reset, encode_window_update
 from bankd.pb import ledger_pb2
-from bankd.types import ID_BYTES_MAX, LABELS_BYTES_MAX, LABELS_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX
+from bankd.types import (
+    ID_BYTES_MAX,
+    LABELS_BYTES_MAX,
+    LABELS_MAX,
+    MEMO_BYTES_MAX,
+    REFERENCE_BYTES_MAX,
+    VELOCITY_LIMITS_MAX,
+)
 from bankd.wire.methods import Method
 from tests.client.older_server import ServerWithoutSuffixes
 from tests.gateway.harness.calls import Bank, change_request, unpack
@@ -148,6 +155,8 @@ def test_the_largest_page_ends_no_stream():
     labels = {f"{number:02}": "x" * (LABELS_BYTES_MAX // LABELS_MAX - 2) for number in range(LABELS_MAX)}
     update = {"kind": "update", "state": "no-credits", "floor": -1, "ceiling": -1, "account_labels": labels}
     transfer.MergeFrom(ledger_pb2.Transfer(labels=labels, caller="x" * 64, value_date="2026-11-30", **update))
+    limit = {"direction": "out", "period": "month", "amount": 2**63 - 1, "count": 2**63 - 1, "utc_offset_minutes": 840}
+    transfer.MergeFrom(ledger_pb2.Transfer(velocity={"limits": [limit] * VELOCITY_LIMITS_MAX}))
     transfer.target = transfer.reverses = ""  # an update has the most labels, but only one account
     largest = ledger_pb2.Change(position="9" * 53, transfer=transfer)
     page = ledger_pb2.ListChangesResponse(changes=[largest] * bank.asked[0].limit, position="9")

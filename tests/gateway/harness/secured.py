@@ -15,10 +15,18 @@ from tests.gateway.harness.process import GatewayProcess, free_address
 from tests.tls.certificates import Certificates, client, node
 
 TOKENS = {role: make_token(bytes([number]) * TOKEN_BYTES) for number, role in enumerate(Role)}
+TENANT = make_token(b"t" * TOKEN_BYTES)
 UNKNOWN_TOKEN = make_token(b"?" * TOKEN_BYTES)
 GATEWAY = client("gateway")
 HOSTS = ("localhost", "127.0.0.1")
 CALLERS = "".join(f'[{role.value}]\nrole = "{role.value}"\ntoken = "{hash_token(TOKENS[role])}"\n' for role in Role)
+CALLER_OF_TENANT = f"""[acme]
+role = "teller"
+prefixes = ["acme:"]
+read_prefixes = ["acme:"]
+id_prefixes = ["acme-"]
+token = "{hash_token(TENANT)}"
+"""
 
 
 @attrs.frozen
@@ -60,7 +68,9 @@ def run_secured(folder):
     """The teller and the manager may pay from the account `mine`, and open accounts."""
     certificates = Certificates(folder)
     tokens = folder / "tokens.toml"
-    tokens.write_text(re.sub(r'"(teller|manager)"\n', r'\g<0>accounts = ["mine", "@opening"]\n', CALLERS))
+    tokens.write_text(
+        re.sub(r'"(teller|manager)"\n', r'\g<0>accounts = ["mine", "@opening"]\n', CALLERS) + CALLER_OF_TENANT
+    )
     node_tls_address = free_address().replace("127.0.0.1", "localhost")
     settings = {
         "tls": tls_section(certificates.issue(node("n1"), hosts=HOSTS)),

@@ -18,12 +18,12 @@ from bankd.node.grpc.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.monitor.health import Health
 from bankd.pb import bank_pb2
+from bankd.testing.world.world import Settings, config_of
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from tests.gateway.harness.calls import transfer_request
 from tests.gateway.in_node.callers import OPEN, Callers, balance_of, callers_of, callers_that_lose_their_leader
-from tests.in_process.harness.world import Settings, config_of
 from tests.node.scenarios import in_world
 from tests.tracing.recorded import SERVER
 from tests.tracing.recorded import spans as spans

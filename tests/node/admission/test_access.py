@@ -18,14 +18,14 @@ from bankd.errors import ConfigInvalid
 from bankd.node.admission.access import FILE_BYTES_MAX, Access
 from bankd.node.driver.view import node_status
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
+from bankd.testing.world.world import CLUSTER, LIMITS
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.harness.client import CLUSTER
-from tests.in_process.harness.world import LIMITS, NODES, run_world
+from tests.in_process.harness.world import NODES, run_world
 from tests.node.io.test_encryption import dial_tls, greet, secure
 from tests.tls.certificates import Certificates, client, node
 

@@ -6,12 +6,13 @@ import trio
 
 from bankd.auth.roles import ADMINISTRATIVE, Role
 from bankd.client import BankClient
+from bankd.testing.world.client import client_environment
+from bankd.testing.world.scheduler import Process
+from bankd.testing.world.world import CLUSTER, address_of
 from bankd.wire.client_codec import encode_digest
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
-from tests.in_process.harness.client import CLUSTER, client_environment
-from tests.in_process.harness.scheduler import Process
-from tests.in_process.harness.world import NODES, address_of, run_world
+from tests.in_process.harness.world import NODES, run_world
 from tests.node.admission.test_access import TOKENS, certificates, connect, protect, reason, tokens, wait_version  # noqa: F401
 from tests.node.io.test_encryption import greet
 

@@ -45,6 +45,21 @@ async def test_it_says_whether_the_call_would_be_denied_and_whom_it_could_force(
 
 
 @in_world()
+async def test_an_idle_node_decides_at_the_time_of_its_clock_and_not_of_the_last_entry(world, certificates, tokens):
+    protect(world, certificates, tokens)
+    await world.start()
+    leader = await world.wait_leader()
+    admin = await connect(world, certificates, leader, TOKENS[Role.ADMIN])
+    assert await reason(admin, *submit("setup", opening("a"))) == ""
+    await trio.sleep(3)
+    for name in NODES:
+        caller = await connect(world, certificates, name, TOKENS[Role.READER])
+        frame = await caller.call(Method.DRY_RUN, request(submit("t", opening("b"))))
+        [outcome] = ledger_pb2.DryRunResponse.FromString(frame.body).answers[0].submit_transactions.outcomes
+        assert outcome.time_ns - world.running()[0].replica.ledger.last_time_ns > 2e9
+
+
+@in_world()
 async def test_a_node_takes_only_a_few_at_a_time_and_other_reads_go_on(world, certificates, tokens):
     protect(world, certificates, tokens)
     await world.start()

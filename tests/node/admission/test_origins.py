@@ -6,7 +6,7 @@ import trio
 from bankd.auth.roles import Rights, Role
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.ledger.queries import GetTransaction
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEWEST_VERSIONS, TRANSACTIONS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE, NEWEST_VERSIONS, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError, Unavailable
 from bankd.node.admission.writes import authorize_write
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
@@ -97,6 +97,41 @@ async def test_manager_forces_its_own_accounts_but_not_those_of_others(world, ce
             assert decode_transactions_done(frame.body, 1).outcomes[0].reason is outcome
     await trio.sleep(1)
     assert len({node.replica.ledger.digest for node in world.running()}) == 1
+
+
+@in_world()
+async def test_manager_forces_holds_and_captures_past_no_freeze_of_others(world, certificates, tokens):
+    protect(world, certificates, tokens)
+    await world.start()
+    admin = await connect(world, certificates, await world.wait_leader(), TOKENS[Role.ADMIN])
+    manager = await connect(world, certificates, world.followers()[0], TOKENS[Role.MANAGER])
+
+    async def outcome(caller, tx_id, kind, source, target, **values):
+        frame = await caller.call(*submit(tx_id, Leg(kind, source, target, 5, {"force": True, **values})))
+        return decode_transactions_done(frame.body, 1).outcomes[0].reason
+
+    frozen = [opening(account, state="frozen") for account in ("shop-1", "shop-2", "other")]
+    assert await reason(admin, *submit("open", *frozen)) == ""
+    assert await outcome(manager, "own", LegKind.HOLD, "shop-1", "shop-2") is Reason.OK
+    assert await outcome(manager, "own paid", LegKind.CAPTURE, "shop-1", "shop-2", hold="own") is Reason.OK
+    assert await outcome(manager, "out", LegKind.HOLD, "shop-1", "other") is Reason.ACCOUNT_FROZEN
+    assert await outcome(admin, "in", LegKind.HOLD, "other", "shop-1") is Reason.OK
+    assert await outcome(manager, "in paid", LegKind.CAPTURE, "other", "shop-1", hold="in") is Reason.ACCOUNT_FROZEN
+
+
+@in_world()
+async def test_no_node_passes_a_hold_to_a_leader_from_before_holds(world):
+    await install(world, HOLDS_SINCE - 1)
+    await wait_version(world, HOLDS_SINCE - 1)
+    leader, newer = await world.wait_leader(), world.followers()[0]
+    await world.hosts[newer].shut_down()
+    world.hosts[newer].reads = HOLDS_SINCE
+    await world.start(newer)
+    await trio.sleep(3)
+    for leg in (Leg(LegKind.HOLD, "a", "b", 5), opening("a", velocity="none")):
+        assert await reason(await world.dial(newer), *submit("new", leg)) == "CLUSTER_VERSION_TOO_LOW"
+    assert await reason(await world.dial(newer), *submit("new", opening("a"))) == ""
+    assert world.node(leader).replica.ledger.transfer_count == 1
 
 
 @in_world()

@@ -43,10 +43,10 @@ def reads(monkeypatch):
     """The accounts of all queries for changes that ledgers answer."""
     accounts, read = [], Ledger.read
 
-    def noting_read(self, query):
+    def noting_read(self, query, clock_ns=0):
         if isinstance(query, ListChanges):
             accounts.append(query.account)
-        return read(self, query)
+        return read(self, query, clock_ns)
 
     monkeypatch.setattr(Ledger, "read", noting_read)
     return accounts
@@ -63,6 +63,7 @@ async def test_a_commit_wakes_only_the_watches_that_it_concerns(world, reads, mo
         opened = world.node(leader).replica.ledger.applied_index
         await client.open("later")  # so the position is not the latest one, as on a busy bank
         latest = world.node(leader).replica.ledger.applied_index
+        await world.wait_until(lambda: all(node.replica.ledger.applied_index == latest for node in world.running()))
         quiet, paid, anything = [await world.dial(world.followers()[0]) for _ in range(3)]
         began_s = trio.current_time()
         await quiet.send(*waiting_for("quiet", opened, mode))
@@ -102,6 +103,29 @@ async def test_rows_of_other_kinds_end_no_wait_and_are_read_once(world, reads, m
             assert (await amounts(updates))[0] == [0]
             await client.move("a", "b", 7)
             assert (await amounts(payments))[0] == [7]
+
+
+@in_world()
+async def test_expiry_on_an_idle_cluster_wakes_the_watches_that_ask_for_it_on_every_node(world):  # K40
+    await world.start()
+    leader = await world.wait_leader()
+    async with world.client() as client:
+        await open_two(client)
+    hold = Leg(LegKind.HOLD, "a", "b", 5, {"expires_in_ms": 3_000})
+    assert await reason(await world.dial(leader), *submit("stay", hold)) == ""
+    latest = world.node(leader).replica.ledger.applied_index
+    watches = [await world.dial(node_id) for node_id in NODES]
+    for watch, account in zip(watches, ("a", "b", None), strict=True):
+        body = codec.encode_list_changes(str(latest), account, 100, 30_000, LINEARIZABLE, ["expire"])
+        await watch.send(Method.LIST_CHANGES, body)
+    payments = await world.dial(leader)
+    await payments.send(*waiting_for(None, latest, wait_s=30))
+    with trio.fail_after(5):
+        for watch in watches:
+            [(_, row, _)], *_ = codec.decode_list_changes((await watch.receive()).body)
+            assert (row.kind, row.optional["hold"]) == (LegKind.EXPIRE, "stay")
+    await trio.sleep(1)
+    assert world.node(leader)._change_waits.count == 1
 
 
 @in_world()

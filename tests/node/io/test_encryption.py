@@ -18,6 +18,11 @@ from bankd.node.io.encryption import Encryption
 from bankd.node.io.tls_stream import LINGER_S, TlsStream, do_now
 from bankd.node.tasks.acceptor import HANDSHAKE_S
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
+from bankd.testing.world.client import client_environment
+from bankd.testing.world.faults import Faults
+from bankd.testing.world.network import make_pair
+from bankd.testing.world.scheduler import Process
+from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S, address_of
 from bankd.tls.session import TlsSession, is_tls
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
@@ -28,11 +33,7 @@ from bankd.wire.peers.gossip_codec import encode_gossip_message
 from bankd.wire.peers.raft_codec import encode_message
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.caller import Caller
-from tests.in_process.harness.client import CLUSTER, client_environment
-from tests.in_process.harness.faults import Faults
-from tests.in_process.harness.network import make_pair
-from tests.in_process.harness.scheduler import Process
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, NODES, address_of, run_world
+from tests.in_process.harness.world import NODES, run_world
 from tests.tls.certificates import Certificates, client, node
 
 N1, N2, N3 = NODES

@@ -13,14 +13,13 @@ from bankd.node.io.environment import system_environment
 from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.io.sockets import connect_tcp, is_refused
 from bankd.node.serve import serve
+from bankd.testing.world.world import CLUSTER, Settings, config_of
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
 from tests.in_process.harness.caller import Caller
-from tests.in_process.harness.client import CLUSTER
-from tests.in_process.harness.world import Settings, config_of
 
 N1 = "n1"
 ACCOUNTS = 1000

@@ -9,6 +9,7 @@ import re
 import subprocess
 import time
 from contextlib import suppress
+from datetime import timedelta
 from pathlib import Path
 
 import attrs
@@ -23,7 +24,8 @@ from bankd.http.pages import Request
 from bankd.node.io.encryption import Encryption
 from bankd.node.monitor.metrics import node_metrics
 from bankd.process.memory import Memory
-from tests.in_process.harness.client import CLUSTER
+from bankd.testing.world.world import CLUSTER
+from bankd.types import HOLDS_MAX, HOLDS_RESERVED
 from tests.in_process.harness.world import run_world
 from tests.requirements import needs
 from tests.tls.certificates import Certificates
@@ -129,6 +131,13 @@ async def disks_are_full(world, leader, folder):
         host.free_bytes = 0
 
 
+async def disks_are_full_while_a_hold_is_due(world, leader, folder):
+    async with world.client() as user:
+        await user.bank.create_account("ann", initial_balance=1)
+        await user.bank.hold("ann", "work-0", 1, expires_in=timedelta(seconds=10))
+    await disks_are_full(world, leader, folder)
+
+
 async def memory_is_nearly_used_up(world, leader, folder):
     world.hosts[leader].memory = Memory(used_bytes=2**30, left_bytes=2**30 * 3 // 4)
 
@@ -231,6 +240,7 @@ FAULTS = [
     (all_die, 75, {"BankNotMonitored": 1}),
     (disk_has_little_room, 75, {"BankDiskNearlyFull": 1}),
     (disks_are_full, 105, {"BankDiskNearlyFull": 3, "BankRefusesCalls": 1}),
+    (disks_are_full_while_a_hold_is_due, 120, {"BankDiskNearlyFull": 3, "BankRefusesCalls": 1, "BankHoldsOverdue": 1}),
     (memory_is_nearly_used_up, 75, {"BankMemoryNearlyFull": 1}),
     (memory_is_used_up, 105, {"BankMemoryNearlyFull": 3, "BankRefusesCalls": 1}),
     (many_clients_come, 75, {"BankClientsNearlyTooMany": 1}),
@@ -296,6 +306,30 @@ def test_missing_nodes_are_noticed_although_there_were_none(tmp_path):
     check(tmp_path, {"up": ["0"] * 8}, {"BankNotMonitored": 1})
 
 
+HOLDS = [  # of the leader: how many are open, and since when the first is overdue. Its follower is far behind
+    (HOLDS_MAX // 2, 0.2, {}),
+    (HOLDS_MAX - 2 * HOLDS_RESERVED, 0, {"BankHoldsNearlyTooMany": 1}),
+]
+
+
+@pytest.mark.parametrize(("open_holds", "overdue_s", "expected"), HOLDS)
+def test_alerts_judge_the_holds_of_the_leader_and_come_before_the_reserved_places(
+    tmp_path, open_holds, overdue_s, expected
+):  # K42
+    figures = {
+        "bank_raft_is_leader": ([1] * 6, [0] * 6),
+        "bank_ledger_holds_open": ([0] * 5 + [open_holds], [HOLDS_MAX] * 6),
+        "bank_ledger_holds_open_max": ([HOLDS_MAX] * 6, [HOLDS_MAX] * 6),
+        "bank_ledger_holds_overdue_seconds": ([overdue_s] * 6, [3600] * 6),
+    }
+    series = {
+        f'{name}{{instance="n{number}"}}': list(map(str, values))
+        for name, both in figures.items()
+        for number, values in enumerate(both)
+    }
+    check(tmp_path, {**series, "bank_node_info": ["1"] * 6}, expected)
+
+
 def test_every_alert_is_caused():
-    caused = {alert for _, _, expected in FAULTS for alert in expected}
+    caused = {alert for _, _, expected in (*FAULTS, *HOLDS) for alert in expected}
     assert caused == set(re.findall(r"alert: (\w+)", RULES.read_text()))

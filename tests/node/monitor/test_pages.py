@@ -20,9 +20,9 @@ from bankd.node.driver.view import node_status
 from bankd.node.monitor.dashboard import Dashboard
 from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
+from bankd.testing.world.world import CLUSTER as CLUSTER_NAME
+from bankd.testing.world.world import address_of
 from tests.http.asking import Asker
-from tests.in_process.harness.client import CLUSTER as CLUSTER_NAME
-from tests.in_process.harness.world import address_of
 from tests.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.node.scenarios import in_world
 from tests.requirements import needs

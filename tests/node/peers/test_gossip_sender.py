@@ -21,12 +21,12 @@ from bankd.core.gossip.messages import (
 from bankd.node.io.environment import system_environment
 from bankd.node.io.receiver import Receiver
 from bankd.node.peers.gossip_sender import MESSAGES_WAITING_MAX, PONG_TIMEOUT_S, GossipSender
+from bankd.testing.world.network import MemoryPoller, make_pair
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.peers.gossip_codec import decode_gossip_message
 from bankd.wire.peers.raft_codec import COUNTER_MAX
-from tests.in_process.harness.network import MemoryPoller, make_pair
 from tests.node.peers.test_data_loss import new_known_peers
 
 CLUSTER_ID = 1

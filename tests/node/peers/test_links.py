@@ -16,12 +16,12 @@ from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.links import FORWARDING_BYTES_MAX, REDIAL_S, PeerLink
 from bankd.simulator.world.random import Stream
+from bankd.testing.world.network import MemoryPoller, make_pair
 from bankd.types import Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.harness.network import MemoryPoller, make_pair
 from tests.node.peers.test_data_loss import new_known_peers
 
 PEER = "n2"

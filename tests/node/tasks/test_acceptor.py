@@ -12,13 +12,13 @@ from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.process.descriptors import connection_limits
 from bankd.process.logging_setup import LINES_PER_SECOND_MAX
+from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
-from tests.in_process.harness.client import CLUSTER
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, NODES, run_world
+from tests.in_process.harness.world import NODES, run_world
 from tests.node.scenarios import in_world
 
 OPEN_FILES_MAX = 128

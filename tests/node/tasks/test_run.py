@@ -1,10 +1,10 @@
 """An orderly end: every accepted call is answered, and every client gets a GOAWAY."""
 
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 from tests.node.scenarios import in_world
 
 QUEUE = 200

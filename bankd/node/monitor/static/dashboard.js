@@ -139,6 +139,17 @@ function showCurrencies({ views }) {
   show(byId("currencies").querySelector("tbody"), ...rows);
 }
 
+/** A bank that never had a hold gets no figures for them. */
+function holdFigures({ open_holds, open_holds_max, overdue_holds, placed_holds }) {
+  if (open_holds === undefined) return [];
+  return [
+    ["open holds", whole.format(open_holds)],
+    ["limit for open holds", whole.format(open_holds_max)],
+    ["overdue holds", whole.format(overdue_holds)],
+    ["holds placed", whole.format(placed_holds)],
+  ];
+}
+
 function showFigures({ node, leader, views, now }) {
   const [, , rate, median, p99] = now;
   const view = views.find((view) => view.node === leader) ?? views.find((view) => view.node === node);
@@ -151,6 +162,7 @@ function showFigures({ node, leader, views, now }) {
     ["accounts", known(own.accounts, whole.format)],
     sumFigure(views),
     ["calls waiting", known(own.waiting_calls, whole.format)],
+    ...holdFigures(view),
   ];
   show(
     byId("figures"),

@@ -1,0 +1,300 @@
+"""Decide what a tenant may ask, and what it sees of an answer (K49, K50).
+
+A tenant is a caller with read prefixes, id prefixes, or both. The rules here come on top of those of its role.
+
+With id prefixes, each id of its writes must begin with one of them.
+
+With read prefixes, it sees the accounts *within* them, and the rows and holds that name one of these. It may write only
+rows that it sees. The tables below list all that such a caller gets: a call, a kind of leg, a field of a read or a kind
+of answer that is not listed is denied, and so is every page with data. So new ones stay closed until they are listed.
+
+A refusal by these rules follows from the request and the rights alone (K17). Only a read by id needs the row, and
+a row of others is then not found, exactly as one that does not exist.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, TypeVar
+
+import attrs
+
+from bankd.core.ledger import queries
+from bankd.core.ledger.commands import (
+    WITH_TWO_ACCOUNTS,
+    AccountCreated,
+    Command,
+    CreateAccount,
+    Leg,
+    Malformed,
+    Outcome,
+    RequestConflict,
+    RowDetail,
+    SubmitTransactions,
+    SubmitTransfers,
+    Transaction,
+    TransactionDone,
+    TransactionsDone,
+    TransferRecord,
+    TransfersDone,
+)
+from bankd.core.ledger.queries import Answer, Query, selected_prefixes
+from bankd.core.ledger.reads.within import (
+    SHOWN_COLUMNS,
+    Within,
+    row_as_seen,
+    rows_as_seen,
+    sees,
+    sees_available,
+    sees_limit,
+)
+from bankd.errors import Code, Refusal
+from bankd.status import NodeStatus
+from bankd.types import ROW_ID_CONFLICT, LegKind, LogIndex, TimeNs
+from bankd.wire.methods import WRITES, Method
+
+OPEN_METHODS: Final = WRITES | {
+    Method.GET_BALANCE,
+    Method.GET_ACCOUNT,
+    Method.LIST_ACCOUNTS,
+    Method.SUM_BALANCES,
+    Method.LIST_TRANSFERS,
+    Method.LIST_CHANGES,
+    Method.GET_TRANSFER_STATUS,
+    Method.GET_TRANSACTION,
+    Method.GET_HOLD,
+    Method.LIST_HOLDS,
+    Method.LIST_CURRENCIES,
+    Method.LIST_CLOSED_PERIODS,
+    Method.DRY_RUN,
+    Method.GET_NODE_STATUS,  # Gateways test a token with it, and clients ask for the cluster version.
+}
+OPEN_LEGS: Final = WITH_TWO_ACCOUNTS | {LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK}
+OPEN_FIELDS: Final[Mapping[type, frozenset[str]]] = {
+    kind: frozenset(names.split())
+    for kind, names in {
+        queries.GetBalance: "account",
+        queries.GetAccount: "account",
+        queries.ListAccounts: "after limit system at_index at_ns prefix labels within",
+        queries.SumBalances: "prefix labels system at_index at_ns within",
+        queries.ListTransfers: "account since_ns until_ns until_index statuses text newest_first limit position mark "
+        "kinds reference value_date_min value_date_max caller within",
+        queries.ListChanges: "after account limit mark kinds",
+        queries.GetTransfer: "tx_id within",
+        queries.GetTransaction: "tx_id",
+        queries.GetHold: "hold_id",
+        queries.ListHolds: "account after limit within progress",
+        queries.ListCurrencies: "",
+        queries.ListClosedPeriods: "",
+        queries.DryRun: "commands at_index carried keep is_denied within progress",
+    }.items()
+}
+# These answers have only what the query has selected, or what all callers share.
+_SHOWN_WHOLE: Final = (
+    queries.BalanceFound,
+    queries.AccountFound,
+    queries.AccountsPage,
+    queries.SumsFound,
+    queries.HoldsPage,
+    queries.CurrenciesFound,
+    queries.ClosingsFound,
+    queries.NotFound,
+    queries.OtherHistory,
+)
+_SHOWN_OF_STATUS: Final = (
+    *("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "members", "refilling"),
+    *("last_index", "commit_index", "applied_index", "catches_up", "version", "cluster_version", "cluster_version_max"),
+)
+_HIDDEN_OF_STATUS: Final = ("imbalance", "accounts", "transfers", "uptime_ms", "fsync_p99_us", "waiting_calls")
+_ID_TAKEN: Final = ("client_tx_id",)  # what differs in an id conflict that must not say more
+
+WHOLE_BANK_DENIED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "PERMISSION_DENIED",
+    "this caller sees only the accounts with its read prefixes, and this is about the whole bank",
+)
+
+Refused = TypeVar("Refused", RowDetail, TransactionDone)
+
+
+# What it may ask
+
+
+def check_ids(id_prefixes: tuple[str, ...], command: Command | None) -> Refusal | None:
+    """Return why a caller with these id prefixes may not make this write, or None.
+
+    The ids of legs begin with that of their transaction, so they need no test.
+    """
+    ids: Iterable[str]
+    match command:
+        case SubmitTransfers():
+            ids = command.tx_ids
+        case SubmitTransactions():
+            ids = [transaction.tx_id for transaction in command.transactions]
+        case CreateAccount():
+            ids = filter(None, [command.request_id])
+        case _:
+            raise AssertionError(f"{command!r} is no write that a client can ask for")
+    if (other := next((id_ for id_ in ids if not id_.startswith(id_prefixes)), None)) is None:
+        return None
+    message = f"the ids of this caller must begin with {_either(id_prefixes)}, and {other!r} does not"
+    return _denied(message, id_prefix=id_prefixes[0])
+
+
+def check_write(within: Within, command: Command | None) -> Refusal | None:
+    """Return why a caller with these read prefixes may not make this write, or None."""
+    match command:
+        case SubmitTransfers():
+            pairs = zip(command.sources, command.targets, strict=True)
+            why = next((_neither(*pair) for pair in pairs if not sees(within, *pair)), "")
+        case SubmitTransactions():
+            why = next(filter(None, (_hidden_in(within, one) for one in command.transactions)), "")
+        case CreateAccount():
+            why = "" if command.account.startswith(within) else f"{command.account!r} is none of them"
+        case _:
+            raise AssertionError(f"{command!r} is no write that a client can ask for")
+    return _not_within(within, why) if why else None
+
+
+def narrow(within: Within, query: Query) -> Query | Refusal:
+    """Return the query as the ledger must answer it for a caller with these read prefixes, or why it is denied."""
+    listed = OPEN_FIELDS.get(type(query))
+    if listed is None:
+        return WHOLE_BANK_DENIED
+    for field in attrs.fields(type(query)):
+        if field.name not in listed and getattr(query, field.name) != field.default:
+            return _not_within(within, f"cannot ask by {field.name}")
+    if "account" in listed:
+        account: str | None = getattr(query, "account")  # noqa: B009
+        if account is None:
+            return _not_within(within, "must name one of them for this list", needs="account")
+        if not account.startswith(within):
+            return _not_within(within, f"{account!r} is none of them", account=account)
+    if "prefix" in listed and not selected_prefixes(prefix := getattr(query, "prefix"), within):  # noqa: B009
+        return _not_within(within, f"none of them begins with {prefix!r}")
+    limited: dict[str, Any] = {"within": within} if "within" in listed else {}
+    return attrs.evolve(query, **limited)
+
+
+def _hidden_in(within: Within, transaction: Transaction) -> str:
+    """Say which leg of a transaction would reveal something about another account, or ""."""
+    for number, leg in enumerate(transaction.legs, 1):
+        if why := _hidden_by(within, leg):
+            return f"in leg {number} of {transaction.tx_id!r}, {why}"
+    return ""
+
+
+def _hidden_by(within: Within, leg: Leg) -> str:
+    if leg.kind not in OPEN_LEGS or not SHOWN_COLUMNS.issuperset(leg.values):
+        return "there is something that is about the whole bank"
+    if leg.source.startswith(within):
+        return ""
+    if "up_to" in leg.values:
+        return f"up_to would show what {leg.source!r} has"
+    if leg.kind not in WITH_TWO_ACCOUNTS:
+        return f"{leg.source!r} is none of them"
+    return "" if leg.target.startswith(within) else _neither(leg.source, leg.target)
+
+
+def _neither(source: str, target: str) -> str:
+    return f"neither {source!r} nor {target!r} is one of them"
+
+
+def _not_within(within: Within, why: str, **metadata: str) -> Refusal:
+    message = f"this caller sees only the accounts that begin with {_either(within)}, and {why}"
+    return _denied(message, read_prefix=within[0], **metadata)
+
+
+def _denied(message: str, **metadata: str) -> Refusal:
+    return Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message, metadata=metadata)
+
+
+def _either(prefixes: tuple[str, ...]) -> str:
+    return " or ".join(map(repr, prefixes))
+
+
+# What it sees
+
+
+def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Refusal:
+    """Return what a caller with these read prefixes gets of the answer to a query that `narrow` has returned."""
+    match answer:
+        case queries.TransferFound(record=row) if sees(within, row.source, row.target):
+            return queries.TransferFound(row_as_seen(within, row))
+        case queries.HoldFound(record=hold) if sees(within, hold.source, hold.target):
+            return queries.HoldFound(hold, tuple([row_as_seen(within, row) for row in answer.rows]))
+        case queries.TransferFound() | queries.HoldFound():
+            return queries.NotFound()
+        case queries.TransactionFound():
+            assert isinstance(query, queries.GetTransaction | queries.GetTransfer), f"{query} asks for no transaction"
+            rows = rows_as_seen(within, answer.rows)
+            if not any(row.tx_id == query.tx_id for row in rows):
+                return queries.NotFound()
+            is_status = isinstance(query, queries.GetTransfer)  # of a header, which only its legs can assign to anyone
+            return queries.TransferFound(rows[0]) if is_status else queries.TransactionFound(rows)
+        case queries.TransfersPage():
+            return attrs.evolve(answer, records=tuple([row_as_seen(within, row) for row in answer.records]))
+        case queries.ChangesPage():
+            return attrs.evolve(answer, changes=tuple([_change_as_seen(within, one) for one in answer.changes]))
+        case queries.DryRunDone():
+            assert isinstance(query, queries.DryRun), f"{query} asks for no dry run"
+            pairs = zip(query.commands, answer.outcomes, strict=True)
+            return attrs.evolve(answer, outcomes=[outcome_as_seen(within, *pair) for pair in pairs])
+        case _:
+            return answer if isinstance(answer, _SHOWN_WHOLE) else WHOLE_BANK_DENIED
+
+
+def outcome_as_seen(within: Within, command: Command, outcome: Outcome) -> Outcome:
+    """Return what a caller with these read prefixes gets of the outcome of its write."""
+    match command, outcome:
+        case SubmitTransfers(), TransfersDone():
+            details = {row: _detail_as_seen(within, command, outcome, row) for row in outcome.details}
+            return attrs.evolve(outcome, details=details)
+        case SubmitTransactions(), TransactionsDone():
+            pairs = zip(command.transactions, outcome.outcomes, strict=True)
+            return attrs.evolve(outcome, outcomes=[_transaction_as_seen(within, *pair) for pair in pairs])
+        case CreateAccount(), RequestConflict(differs=differs):
+            return RequestConflict(("account",)) if "account" in differs else outcome
+        case _:
+            assert isinstance(outcome, AccountCreated | Malformed), f"{outcome} is no outcome of {command}"
+            return outcome
+
+
+def status_as_seen(status: NodeStatus) -> NodeStatus:
+    """Return the status of a node without any figure of the bank."""
+    fields: dict[str, Any] = dict.fromkeys(_HIDDEN_OF_STATUS, 0)
+    fields.update({name: getattr(status, name) for name in _SHOWN_OF_STATUS})
+    return NodeStatus(digest=b"", **fields)
+
+
+def _change_as_seen(within: Within, change: queries.Change) -> queries.Change:
+    record = change.record
+    return attrs.evolve(change, record=row_as_seen(within, record)) if isinstance(record, TransferRecord) else change
+
+
+def _detail_as_seen(within: Within, batch: SubmitTransfers, done: TransfersDone, row: int) -> RowDetail:
+    detail, source, target = done.details[row], batch.sources[row], batch.targets[row]
+    if done.outcomes[row] != ROW_ID_CONFLICT:
+        return _without_figures(within, detail, detail.reason or done.outcomes[row], source, target)
+    is_own = _is_own_conflict(within, detail.differs, source)
+    return detail if is_own else RowDetail(LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
+
+
+def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDone) -> TransactionDone:
+    leg = sent.legs[max(done.leg, 1) - 1]
+    if done.reason is not None:
+        return _without_figures(within, done, done.reason, leg.source, leg.target)
+    # With several legs, the place of the first difference would confirm a guess of the header's texts.
+    is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source)
+    return done if is_own else TransactionDone(None, LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
+
+
+def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str) -> bool:
+    """Whether the caller certainly sees the recorded row. Otherwise `differs` would confirm guesses of its fields."""
+    return "from" not in differs and (source.startswith(within) or "to" not in differs)
+
+
+def _without_figures(within: Within, done: Refused, reason: int, source: str, target: str) -> Refused:
+    if done.available is not None and not sees_available(within, reason, source, target):
+        done = attrs.evolve(done, available=None)
+    if done.exceeded is not None and not sees_limit(within, done.exceeded, source, target):
+        done = attrs.evolve(done, exceeded=None)
+    return done

@@ -1,0 +1,91 @@
+"""The rules for tenants that whole nodes are slow to show. tests/node/admission/test_tenants.py tries every call."""
+
+import attrs
+import pytest
+
+from bankd.auth import tenants
+from bankd.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow
+from bankd.core.ledger import queries
+from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.queries import selected_prefixes
+from bankd.core.ledger.reads import history, holds
+from tests.core.ledger.bank import Bank
+from tests.core.ledger.legs import hold, open_, pay, release, submit, transaction, update
+
+WITHIN = ("a:",)
+
+
+@pytest.fixture
+def bank():
+    bank = Bank()
+    submit(bank, "open", *[open_(account, floor=-1000) for account in ("a:1", "b:1", "b:2")])
+    return bank
+
+
+def read(bank, query):
+    query = narrow(WITHIN, query)
+    return answer_as_seen(WITHIN, query, bank.ledger.read(query))
+
+
+@pytest.mark.parametrize(
+    ("prefix", "within", "selected"),
+    [
+        ("", (), ("",)),
+        ("", ("b", "a:1", "a:", "b"), ("a:", "b")),
+        ("a", ("a:", "b"), ("a:",)),
+        ("a:1", ("a:", "a:12"), ("a:1",)),
+        ("c", ("a:", "b"), ()),
+    ],
+)
+def test_a_list_has_each_account_once_and_in_order_whatever_the_prefixes(prefix, within, selected):
+    assert selected_prefixes(prefix, within) == selected
+
+
+def test_a_read_a_field_or_an_answer_that_is_not_listed_is_denied(monkeypatch):
+    assert narrow(WITHIN, queries.ReadBlocks(True, 0)) == WHOLE_BANK_DENIED
+    assert answer_as_seen(WITHIN, queries.ListCurrencies(), queries.BlocksFound(None, 0)) == WHOLE_BANK_DENIED
+    listing = queries.ListTransfers("a:1")
+    monkeypatch.setitem(tenants.OPEN_FIELDS, type(listing), tenants.OPEN_FIELDS[type(listing)] - {"text"})
+    assert narrow(WITHIN, listing).account == "a:1"
+    assert narrow(WITHIN, attrs.evolve(listing, text="x")).reason == "PERMISSION_DENIED"
+
+
+def test_a_page_of_holds_never_ends_at_a_hold_of_others(bank, monkeypatch):
+    monkeypatch.setattr(holds, "HOLDS_READ_MAX", 2)
+    for id_ in "abcdefghijklmnop":
+        submit(bank, id_, hold("a:1" if id_ in "efj" else "b:1", "b:2", 1))
+    pages = [read(bank, queries.ListHolds("a:1", after, 2)) for after in ("", "f", "j")]
+    found = [("".join(one.hold_id for one in page.records), page.next_after) for page in pages]
+    assert found == [("ef", "f"), ("j", ""), ("", "")]
+
+    query = narrow(WITHIN, queries.ListHolds("a:1"))
+    assert not any(bank.ledger.prepare(query) for _ in range(4))
+    submit(bank, "end", release("e", "a:1", "b:2"))
+    assert [one.hold_id for one in bank.ledger.read(query).records] == ["f", "j"]
+
+
+def test_the_pages_of_a_history_do_not_show_whether_others_have_used_a_reference(bank, monkeypatch):
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 2)
+    for number in range(4):
+        submit(bank, f"a{number}", pay("a:1", "b:1", 1))
+        submit(bank, f"b{number}", pay("b:1", "b:2", 1), reference="used")
+    used, unused = (read(bank, queries.ListTransfers("a:1", reference=text)) for text in ("used", "unused"))
+    assert used == unused
+
+
+def test_a_dry_run_does_not_show_when_another_account_was_updated(bank):
+    before = bank.ledger.applied_index
+    submit(bank, "label", update("b:1", account_labels={"k": "v"}))
+    query = queries.DryRun([SubmitTransactions([transaction("t", pay("a:1", "b:1", 1))])], before)
+    assert (read(bank, query).index, bank.ledger.read(query).index) == (before, before + 1)
+
+
+def test_a_dry_run_knows_the_retry_of_an_own_transaction_and_carries_a_shared_hold(bank):
+    own = transaction("t", pay("a:1", "b:1", 1), pay("a:1", "b:2", 1), memo="m")
+    bank.apply(SubmitTransactions([own]))
+    placed = transaction("h", hold("b:1", "a:1", 5))
+    keep = queries.Names({"a:1", "b:1"}, holds={"h"})
+    first = read(bank, queries.DryRun([SubmitTransactions([own, placed])], keep=keep))
+    assert first.outcomes[0].outcomes[0].repeated
+    ending = SubmitTransactions([transaction("r", release("h", "b:1", "a:1"))])
+    assert read(bank, queries.DryRun([ending], carried=first.kept)).outcomes[0].outcomes[0].amounts == (5,)
