@@ -1,11 +1,12 @@
 """The product's async client, with a history of what it was asked and answered."""
 
+from datetime import timedelta
 from functools import partial
 
 import attrs
 import trio
 
-from bankd.client import TransferRequest, legs
+from bankd.client import Limit, TransferRequest, legs
 from bankd.errors import (
     AccountExists,
     AccountNotFound,
@@ -58,6 +59,7 @@ class RecordedClient:
         self.bank = bank
         self.seen_index = LogIndex(0)
         self._history = history
+        self._times = {}  # of the log entries that its answers have named
 
     async def __aenter__(self):
         await self.bank.open()
@@ -90,7 +92,7 @@ class RecordedClient:
 
         async def ask():
             done = await self.bank.try_transfer(source, target, amount, tx_id=tx_id, timeout_s=timeout_s, **texts)
-            return _moved([done])
+            return _moved(self._timed([done]))
 
         return await self._record(_move([tx_id], [(source, target, amount)]), ask)
 
@@ -98,7 +100,7 @@ class RecordedClient:
         """Money of an earlier transfer comes back from `source`."""
 
         async def ask():
-            return _moved([await self.bank.reverse(original, amount, tx_id=tx_id, timeout_s=timeout_s)])
+            return _moved(self._timed([await self.bank.reverse(original, amount, tx_id=tx_id, timeout_s=timeout_s)]))
 
         return await self._record(_move([tx_id], [(source, target, amount)]), ask)
 
@@ -108,7 +110,8 @@ class RecordedClient:
         requests = [TransferRequest(*row, tx_id=tx_id) for row, tx_id in zip(rows, tx_ids, strict=True)]
 
         async def ask():
-            return _moved(await self.bank.transfer_many(requests, batch_size=len(rows), timeout_s=timeout_s))
+            done = await self.bank.transfer_many(requests, batch_size=len(rows), timeout_s=timeout_s)
+            return _moved(self._timed(done))
 
         return await self._record(_move(tx_ids, rows), ask)
 
@@ -117,7 +120,7 @@ class RecordedClient:
 
         async def ask():
             done = await self.bank.try_submit(client_legs(transaction), tx_id=transaction.tx_id, timeout_s=timeout_s)
-            return transacted(done)
+            return transacted(*self._timed([done]))
 
         return await self._record(transaction, ask)
 
@@ -131,7 +134,7 @@ class RecordedClient:
             except AccountNotFound:
                 return NotFound()
             index = LogIndex(found.index)
-            return BalanceFound(found.balance)
+            return BalanceFound(found.balance, found.held, found.incoming)
 
         return await self._record(Balance(AccountId(account), mode), ask, lambda: index or None)
 
@@ -141,6 +144,10 @@ class RecordedClient:
             return NotFound() if done is None else _outcome(done)
 
         return await self._record(OutcomeOf(TxId(tx_id), mode), ask)
+
+    def _timed(self, answers):
+        self._times |= {done.index: done.time_ns for done in answers if done.index}
+        return answers
 
     async def _record(self, operation, ask, index=lambda: None):
         call_ns, began_s = _now_ns(), trio.current_time()
@@ -155,7 +162,8 @@ class RecordedClient:
         finally:
             return_ns = _now_ns() if result is not None else None
             self._history.spans_s.append((began_s, trio.current_time()))
-            self._history.records.append(Record(self.number, operation, call_ns, return_ns, result, index()))
+            times = {one: self._times[one] for one in _decided(result) if one in self._times}
+            self._history.records.append(Record(self.number, operation, call_ns, return_ns, result, index(), times))
             self.seen_index = max(self.seen_index, index() or LogIndex(0), *_decided(result))
         return result
 
@@ -165,7 +173,15 @@ def client_legs(transaction):
     made, default = [], attrs.asdict(Leg(None))
     for leg in transaction.legs:
         given = {name: value for name, value in attrs.asdict(leg).items() if value != default[name]}
-        required = [given.pop(name) for name in ("source", "target", "amount") if name in given]
+        positional = ("hold", "amount") if leg.hold else ("source", "target", "amount")
+        required = [given.pop(name) for name in positional if name in given]
+        given.pop("rest", None)
+        if given.pop("keep_open", False):
+            given["final"] = False
+        if "expires_in_ms" in given:
+            given["expires_in"] = timedelta(milliseconds=given.pop("expires_in_ms"))
+        if "velocity" in given:
+            given["velocity"] = [Limit(**limit) for limit in given["velocity"]]
         made.append(getattr(legs, given.pop("kind"))(*required, **given))
     return made
 
@@ -177,7 +193,8 @@ def transacted(done):
     if done.reason is None:
         raise done.error
     if done.ok:
-        return Transacted(Reason.OK, LogIndex(done.index), amounts=tuple(leg.amount for leg in done.legs))
+        amounts = tuple(leg.amount or leg.released or leg.held or 0 for leg in done.legs)
+        return Transacted(Reason.OK, LogIndex(done.index), amounts=amounts)
     return Transacted(done.reason, LogIndex(done.index), done.leg, done.legs[done.leg - 1].available)
 
 

@@ -24,7 +24,10 @@ from bankd.types import (
 if TYPE_CHECKING:
     from bankd.client import legs
     from bankd.client.aio import BankClient, ClusterAdmin
+    from bankd.client.core.columns.results import TransferResults
     from bankd.client.dry_run_operations import AccountRequest, DryRunResult
+    from bankd.client.hold_results import Hold, HoldsPage
+    from bankd.client.legs import NEVER
     from bankd.client.results import (
         Account,
         AccountsPage,
@@ -36,9 +39,18 @@ if TYPE_CHECKING:
         TransfersPage,
     )
     from bankd.client.retry import RetryPolicy
+    from bankd.client.statements import Statement, StatementLine
     from bankd.client.sync import SyncBankClient, SyncClusterAdmin
-    from bankd.client.transaction_results import BalanceSum, Sums, Transaction, TransactionRequest
+    from bankd.client.transaction_results import (
+        BalanceSum,
+        ClosedPeriod,
+        Sums,
+        Transaction,
+        TransactionRequest,
+        TrialBalance,
+    )
     from bankd.core.ledger.commands import Leg
+    from bankd.core.velocity import Limit, LimitUse
 
 _HOMES = {
     "Account": "results",
@@ -49,10 +61,18 @@ _HOMES = {
     "BankClient": "aio",
     "Change": "results",
     "ChangesPage": "results",
+    "ClosedPeriod": "transaction_results",
     "ClusterAdmin": "aio",
     "DryRunResult": "dry_run_operations",
+    "Hold": "hold_results",
+    "HoldsPage": "hold_results",
     "Leg": "legs",
+    "Limit": "legs",
+    "LimitUse": "result_parts",
+    "NEVER": "legs",
     "RetryPolicy": "retry",
+    "Statement": "statements",
+    "StatementLine": "statements",
     "Sums": "transaction_results",
     "SyncBankClient": "sync",
     "SyncClusterAdmin": "sync",
@@ -60,11 +80,14 @@ _HOMES = {
     "TransactionRequest": "transaction_results",
     "Transfer": "results",
     "TransferRequest": "results",
+    "TransferResults": "core.columns.results",
     "TransfersPage": "results",
+    "TrialBalance": "transaction_results",
 }
 
 __all__ = [
     "LINEARIZABLE",
+    "NEVER",
     "NO_CEILING",
     "NO_FLOOR",
     "Account",
@@ -77,15 +100,22 @@ __all__ = [
     "Bounded",
     "Change",
     "ChangesPage",
+    "ClosedPeriod",
     "ClusterAdmin",
     "Currency",
     "DryRunResult",
+    "Hold",
+    "HoldsPage",
     "Lease",
     "Leg",
+    "Limit",
+    "LimitUse",
     "Linearizable",
     "ReadMode",
     "RetryPolicy",
     "Stale",
+    "Statement",
+    "StatementLine",
     "Sums",
     "SyncBankClient",
     "SyncClusterAdmin",
@@ -93,7 +123,9 @@ __all__ = [
     "TransactionRequest",
     "Transfer",
     "TransferRequest",
+    "TransferResults",
     "TransfersPage",
+    "TrialBalance",
     "legs",
 ]
 

@@ -1,19 +1,38 @@
 """Define the methods for accounts, once for both clients (see operations.py)."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import datetime
 from typing import Protocol
+
+import attrs
 
 from bankd.client import legs
 from bankd.client.core import calls
-from bankd.client.core.arguments import money, whole
+from bankd.client.core.arguments import moment, money, read_mode, whole
+from bankd.client.core.call_errors import NOT_SENT
+from bankd.client.core.openings import PACE, AccountRequest, openings
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
-from bankd.client.results import NO_FIELDS, Account, AccountsPage, Balance
+from bankd.client.result_parts import NO_FIELDS
+from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.client.transaction_results import Sums, Transaction
+from bankd.client.transaction_results import RunningSums, Sums, Transaction, TrialBalance
 from bankd.core.ledger.commands import AccountCreated
-from bankd.errors import AccountExists, AccountTaken, Code, InvalidArgument, Refusal
+from bankd.core.ledger.queries import Moment
+from bankd.core.velocity import Limit, LimitUse, period_end_ns
+from bankd.errors import (
+    AccountExists,
+    AccountNotEmpty,
+    AccountTaken,
+    BankError,
+    Code,
+    InvalidArgument,
+    Refusal,
+    Unavailable,
+)
 from bankd.types import (
     BALANCE_MAX,
+    DEFAULT_CURRENCY,
     LINEARIZABLE,
     NO_CEILING,
     AccountState,
@@ -40,14 +59,16 @@ class AccountOperations(Client, Protocol):
         ceiling: int | None = None,
         state: AccountState | str | None = None,
         labels: Mapping[str, str] | None = None,
+        velocity: Iterable[Limit] | None = None,
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
 
         The same `request_id` always gets the same answer, with `repeated` set from the second call on. Without a
         `request_id` the client makes one.
 
-        `currency`, `floor`, `ceiling`, `state` and `labels` work as in `legs.open`. With any of them the call is a
-        transaction of that one leg, whose id is the `request_id`, and the account begins with the balance 0.
+        `currency`, `floor`, `ceiling`, `state`, `labels` and `velocity` work as in `legs.open`. With any of them the
+        call is a transaction of that one leg, whose id is the `request_id`, and the account begins with the
+        balance 0.
 
         Raises:
           AccountExists: another request has opened the account.
@@ -57,7 +78,9 @@ class AccountOperations(Client, Protocol):
           IdConflict: the request id was used with other arguments.
           OutcomeUnknown: no answer came, and the account may be open. Call again with the same request id.
         """
-        leg = legs.open(account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels)
+        leg = legs.open(
+            account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity
+        )
         if not leg.values:
             return await run(
                 self, calls.create_account(account, initial_balance, id_or_new(self, request_id)), timeout_s
@@ -70,6 +93,22 @@ class AccountOperations(Client, Protocol):
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
         return _opened(await TransactionOperations.try_submit(self, [leg], tx_id=request_id, timeout_s=timeout_s))
 
+    async def create_accounts(
+        self, requests: Iterable[AccountRequest], *, timeout_s: float | None = None
+    ) -> list[Account | BankError]:
+        """Open many accounts. Return for each, in order, what `create_account` would return or raise.
+
+        Up to 256 requests are in progress, and each has `timeout_s` seconds. Once one has got no outcome from the
+        ledger, no further one starts: these have an `Unavailable` with the reason "NOT_SENT". For accounts with a
+        currency or settings, pass `legs.open` to `submit_many`.
+
+        Raises:
+          InvalidArgument: a request is invalid. `metadata["row"]` is its number, counted from 0. Nothing was sent.
+        """
+        made = list(openings(requests, self._driver.make_id))
+        results = await self._driver.run_batches(made, self._options.limit_s(timeout_s), PACE)
+        return results + [Unavailable(NOT_SENT)] * (len(made) - len(results))
+
     async def update_account(
         self,
         account: str,
@@ -78,21 +117,23 @@ class AccountOperations(Client, Protocol):
         ceiling: int | None = None,
         state: AccountState | str | None = None,
         labels: Mapping[str, str | None] | None = None,
+        velocity: Iterable[Limit] | None = None,
         tx_id: str | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
         """Change the settings that are named, in a transaction of one `legs.update`.
 
         None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound. Labels that are not named stay, and
-        the value None or "" removes one. Other errors are those of `submit`.
+        the value None or "" removes one. `velocity` replaces all limits, and `[]` removes them. Other errors are those
+        of `submit`.
 
         Raises:
           ValueError: no setting is named.
           InvalidAccount: the account does not exist.
-          AccountNotEmpty: it was to be closed, and its balance is not 0.
+          AccountNotEmpty: it was to be closed, and its balance is not 0 or it has an open hold.
           TooManyLabels: it would have more than 16 labels, or more than 512 bytes of them.
         """
-        leg = legs.update(account, floor=floor, ceiling=ceiling, state=state, labels=labels)
+        leg = legs.update(account, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity)
         return await TransactionOperations.submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
 
     async def close_account(
@@ -105,7 +146,8 @@ class AccountOperations(Client, Protocol):
         are those of `submit`.
 
         Raises:
-          AccountNotEmpty: the balance is not 0, even after the sweep. Nothing moved.
+          AccountNotEmpty: the balance is not 0, even after the sweep, or a hold from or to the account is open. Nothing
+            moved. If holds are open, `metadata` has their sums as `held` and `incoming`.
           InvalidAccount: one of the accounts does not exist.
           AccountNotFound: there is a `sweep_to`, and `account` does not exist. Nothing was sent.
         """
@@ -113,7 +155,13 @@ class AccountOperations(Client, Protocol):
         if sweep_to is not None:
             currency = (await run(self, calls.get_balance(account, LINEARIZABLE), left_s())).currency
             steps.insert(0, legs.transfer(account, sweep_to, BALANCE_MAX, currency=currency, up_to=True, sweep=True))
-        return await TransactionOperations.submit(self, steps, tx_id=tx_id, timeout_s=left_s())
+        done = await TransactionOperations.try_submit(self, steps, tx_id=tx_id, timeout_s=left_s())
+        if (error := done.error) is None:
+            return done
+        if isinstance(error, AccountNotEmpty):
+            with suppress(BankError):  # the refusal counts, even if this read fails
+                error = _with_holds(error, await run(self, calls.get_balance(account, LINEARIZABLE), left_s()))
+        raise error
 
     async def get_account(
         self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
@@ -130,7 +178,7 @@ class AccountOperations(Client, Protocol):
     async def get_balance(
         self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
     ) -> Balance:
-        """Return the balance of an account.
+        """Return the balance of an account, with what is `held`, `incoming` and `available`.
 
         `read` says how fresh the answer must be, and defaults to the client's read mode. `at_least` overrides it: any
         node may then answer once it has applied this log index, such as the `index` of an earlier result.
@@ -151,6 +199,8 @@ class AccountOperations(Client, Protocol):
         at_index: int | None = None,
         prefix: str = "",
         labels: Mapping[str, str] | None = None,
+        at: "datetime | int | None" = None,
+        balances_only: bool = False,
     ) -> AccountsPage:
         """Return a page of at most `limit` accounts (1 to 1,000) whose ids follow `after`, in byte order.
 
@@ -161,21 +211,19 @@ class AccountOperations(Client, Protocol):
 
         With `at_index`, it shows the accounts as they were right after that log index. To list all accounts as of one
         moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as the
-        next `after`. `iter_accounts` does this for you.
+        next `after`. `iter_accounts` does this for you. Their settings are the present ones, unless `balances_only`
+        leaves settings and holds out.
+
+        With `at`, it shows the accounts as they were right before that time, as in `trial_balance`, and always without
+        settings and holds. Repeat `at` for all pages: the earlier of `at` and `at_index` counts.
 
         Raises:
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node is too old to look back
             (reason "PROGRAM_TOO_OLD").
         """
-        mode = mode_of(self, read, None)
-        if at_index is not None:
-            at_index = whole("at_index", at_index)
-            if not 0 < at_index < 2**64:
-                raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
-            mode = mode if isinstance(mode, Linearizable | Lease) else AtLeast(LogIndex(at_index))
-        return await run(
-            self, calls.list_accounts(after, limit, system, mode, at_index or 0, prefix, labels), timeout_s
-        )
+        when, mode = _moment_of(self, at, at_index, read, None)
+        call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
+        return await run(self, call, timeout_s)
 
     async def sum_balances(
         self,
@@ -186,13 +234,84 @@ class AccountOperations(Client, Protocol):
         read: ReadMode | None = None,
         at_least: int | None = None,
         timeout_s: float | None = None,
+        at: "datetime | int | None" = None,
+        at_index: int | None = None,
     ) -> Sums:
         """Return the sum of the balances for each currency, at one log index.
 
         `prefix`, `labels` and `system` select accounts as in `list_accounts`. `read` and `at_least` work as in
-        `get_balance`.
+        `get_balance`. With `system` and no other condition, each sum is 0.
+
+        With `at` or `at_index`, the node adds up the balances of that moment, as in `trial_balance`.
         """
-        return await run(self, calls.sum_balances(prefix, labels, system, mode_of(self, read, at_least)), timeout_s)
+        when, mode = _moment_of(self, at, at_index, read, at_least)
+        return await run(self, calls.sum_balances(prefix, labels, system, mode, when), timeout_s)
+
+    async def trial_balance(
+        self,
+        *,
+        at: "datetime | int | None" = None,
+        at_index: int | None = None,
+        prefix: str = "",
+        labels: Mapping[str, str] | None = None,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+    ) -> TrialBalance:
+        """Return the balances of all accounts at one moment, and their sum for each currency, which is 0.
+
+        The moment is right before the time `at`, or right after the log index `at_index`, or else now. A time is a
+        datetime with a time zone, or nanoseconds since 1970 UTC. If it has not come, the result has the present
+        balances, and is `provisional`. Accounts that were opened later are left out. `@opening`, which has paid the
+        opening balances, is included.
+
+        `prefix` and `labels` select accounts as in `list_accounts`, by the labels that they have now. The sums are then
+        those of the selected accounts. All accounts are kept in memory, and `iter_accounts` lists them without that.
+
+        With `at`, the read is linearizable unless `read` is given. Each page of 1,000 accounts has `timeout_s` seconds.
+        For the first one the node may read half of the history, so give a bank with tens of millions of transfers more.
+
+        Raises:
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for `at`
+            (reason "PROGRAM_TOO_OLD").
+        """
+        pages, sums = list[AccountsPage](), RunningSums()
+        while not pages or pages[-1].more:
+            after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
+            when, mode = _moment_of(self, at, index, read, None)
+            call = calls.list_accounts(
+                after, calls.PAGE_ACCOUNTS_MAX, True, mode, when, prefix, labels, balances_only=True
+            )
+            pages.append(await run(self, call, timeout_s))
+            sums.add(pages[-1].accounts)
+        currencies = await run(self, calls.list_currencies(LINEARIZABLE), timeout_s) if sums.has_codes else None
+        accounts = tuple([account for page in pages for account in page.accounts])
+        return TrialBalance(accounts, sums.sums(currencies or [DEFAULT_CURRENCY]), pages[0].index, pages[0].provisional)
+
+
+def _moment_of(
+    client: Client, at: "datetime | int | None", at_index: int | None, read: ReadMode | None, at_least: int | None
+) -> tuple[Moment, ReadMode]:
+    """Return the moment of a list or a sum, and its read mode. A state that lags may lack transfers before `at`."""
+    at_ns = 0 if at is None else max(moment("at", at), 1)  # 0 would mean that there is no time
+    mode = read_mode(read, at_least, LINEARIZABLE) if at_ns else mode_of(client, read, at_least)
+    if at_index is None:
+        return Moment(0, at_ns), mode
+    at_index = whole("at_index", at_index)
+    if not 0 < at_index < 2**64:
+        raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
+    return Moment(at_index, at_ns), mode if isinstance(mode, Linearizable | Lease) else AtLeast(LogIndex(at_index))
+
+
+def _with_holds(error: AccountNotEmpty, now: Balance) -> AccountNotEmpty:
+    """Add the account's open holds to the error. The ledger records only that the account was not empty."""
+    if not (now.held or now.incoming):
+        return error
+    message = (
+        f"{error}: open holds reserve {now.held} from it and {now.incoming} for it (minor units; capture or release "
+        "them first)"
+    )
+    metadata = {**error.metadata, "held": str(now.held), "incoming": str(now.incoming)}
+    return AccountNotEmpty(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
 
 def _opened(done: Transaction) -> Account:
@@ -203,10 +322,12 @@ def _opened(done: Transaction) -> Account:
         raise AccountExists(calls.not_opened(leg.source, refused))
     if done.error is not None:
         raise done.error
+    limits = leg.settings.get("velocity", ())
     return Account(
         *(leg.source, 0, 0, done.index, done.time_ns, done.index, done.repeated, leg.currency, leg.exponent),
         floor=leg.settings.get("floor", 0),
         ceiling=leg.settings.get("ceiling", NO_CEILING),
         state=leg.settings.get("state", AccountState.OPEN),
         labels=leg.settings.get("account_labels", NO_FIELDS),
+        velocity=tuple([LimitUse(limit, 0, 0, period_end_ns(limit, done.time_ns)) for limit in limits]),
     )

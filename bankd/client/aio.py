@@ -6,6 +6,7 @@ I/O (drivers/aio_driver.py). Most methods are defined in the modules `*_operatio
 """
 
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from datetime import datetime
 from types import TracebackType
 from typing import Self, Unpack
 
@@ -17,16 +18,20 @@ from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.environment import SYSTEM, Environment
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
+from bankd.client.hold_operations import PAGE_HOLDS_MAX, HoldOperations
+from bankd.client.hold_results import Hold
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
     TIMEOUT_S,
     ClientOptions,
     FilePath,
+    LocalNode,
     parse_url,
 )
 from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
+from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.watch import OnError
 from bankd.types import LINEARIZABLE, LegKind, ReadMode
@@ -59,9 +64,14 @@ class BankClient:
         key: FilePath | None = None,
         token: str = "",
         environment: Environment = SYSTEM,
+        local_node: LocalNode | None = None,
+        id_prefix: str = "",
     ) -> None:
-        """Check the arguments, without connecting. Raises ValueError for an invalid endpoint, limit or certificate."""
-        options = ClientOptions(endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token)
+        """Check the arguments, without connecting. Raises ValueError for one that is invalid."""
+        options = ClientOptions(
+            endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
+            id_prefix=id_prefix,
+        )  # fmt: skip
         self._driver = AioDriver(options, environment)
         self._options = options
         self.cluster = ClusterAdmin(self._driver, options)
@@ -70,8 +80,8 @@ class BankClient:
     def from_url(cls, url: str, **overrides: object) -> Self:
         """Make a client from a URL such as "bank://h1:7401,h2:7401/main?timeout=2s".
 
-        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate` and
-        `key`. Keyword arguments are passed to the constructor, and win over the URL.
+        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate`, `key`
+        and `id_prefix`. Keyword arguments are passed to the constructor, and win over the URL.
 
         Raises:
           ValueError: the URL or one of its settings is invalid.
@@ -107,16 +117,20 @@ class BankClient:
         await self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
+    make_tx_ids = LocalOperations.make_tx_ids
     create_account = AccountOperations.create_account
+    create_accounts = AccountOperations.create_accounts
     update_account = AccountOperations.update_account
     close_account = AccountOperations.close_account
     get_account = AccountOperations.get_account
     get_balance = AccountOperations.get_balance
     list_accounts = AccountOperations.list_accounts
     sum_balances = AccountOperations.sum_balances
+    trial_balance = AccountOperations.trial_balance
     transfer = BankOperations.transfer
     try_transfer = BankOperations.try_transfer
     transfer_many = BankOperations.transfer_many
+    transfer_columns = BankOperations.transfer_columns
     get_transfer_status = BankOperations.get_transfer_status
     reverse = BankOperations.reverse
     submit = TransactionOperations.submit
@@ -125,11 +139,19 @@ class BankClient:
     dry_run = DryRunOperations.dry_run
     get_transaction = TransactionOperations.get_transaction
     reverse_transaction = TransactionOperations.reverse_transaction
+    hold = HoldOperations.hold
+    capture = HoldOperations.capture
+    release = HoldOperations.release
+    get_hold = HoldOperations.get_hold
+    list_holds = HoldOperations.list_holds
     add_currency = TransactionOperations.add_currency
     list_currencies = TransactionOperations.list_currencies
+    close_period = TransactionOperations.close_period
+    list_closed_periods = TransactionOperations.list_closed_periods
     list_transfers = HistoryOperations.list_transfers
     list_changes = HistoryOperations.list_changes
     get_balance_at = HistoryOperations.get_balance_at
+    statement = StatementOperations.statement
 
     async def iter_accounts(
         self,
@@ -140,16 +162,19 @@ class BankClient:
         timeout_s: float | None = None,
         prefix: str = "",
         labels: Mapping[str, str] | None = None,
+        at: "datetime | int | None" = None,
+        at_index: int | None = None,
     ) -> AsyncIterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
-        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds.
+        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
+        accounts are those of that moment, without settings and holds, as in `trial_balance`.
 
         Raises:
           BankError: the bank changed between two pages, and the node is too old to look back (reason
             "PROGRAM_TOO_OLD").
         """
-        index = None
+        index = at_index
         while True:
             page = await self.list_accounts(
                 after=after,
@@ -160,12 +185,31 @@ class BankClient:
                 at_index=index,
                 prefix=prefix,
                 labels=labels,
+                at=at,
+                balances_only=at_index is not None,
             )
             for account in page.accounts:
                 yield account
             if not page.more:
                 return
             after, index = page.next_after, page.index
+
+    async def iter_holds(
+        self, account: str | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
+    ) -> AsyncIterator[Hold]:
+        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
+
+        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
+        once. The errors are those of `list_holds`.
+        """
+        after = ""
+        while True:
+            page = await self.list_holds(account, after=after, limit=PAGE_HOLDS_MAX, read=read, timeout_s=timeout_s)
+            for hold in page.holds:
+                yield hold
+            after = page.next_after
+            if not after:
+                return
 
     async def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
@@ -200,7 +244,7 @@ class BankClient:
 
         The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
         log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers.
+        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
 
         It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
 

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import date
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
 from bankd.client.core import calls
-from bankd.client.core.arguments import read_mode
+from bankd.client.core.arguments import read_mode, whole
 from bankd.client.core.records import header_of
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, id_or_new, run
@@ -17,13 +17,22 @@ from bankd.client.transaction_operations import TransactionOperations
 from bankd.errors import AccountNotFound, NotATransfer
 from bankd.types import LINEARIZABLE, ReadMode
 
+if TYPE_CHECKING:
+    from bankd.client.core.columns.results import TransferResults
+
 
 class LocalOperations(Client, Protocol):
     """The methods that need no node, and so are the same in both clients."""
 
     def make_tx_id(self) -> str:
-        """Return a new id (a UUIDv7), so that a program can store it before it sends the transfer."""
+        """Return a new id, which a program can store before it sends the transfer: `id_prefix`, then a UUIDv7."""
         return self._driver.make_id()
+
+    def make_tx_ids(self, count: int) -> list[str]:
+        """Return `count` new ids like those of `make_tx_id`, as a column for `transfer_columns`."""
+        if (count := whole("count", count)) < 0:
+            raise ValueError(f"count must be 0 or more, not {count}")
+        return self._driver.make_ids(count)
 
 
 class BankOperations(Client, Protocol):
@@ -54,11 +63,11 @@ class BankOperations(Client, Protocol):
         `legs.transfer`, and `value_date` and `labels` as in `submit`. These five need cluster version 7.
 
         Raises:
-          InsufficientFunds: the source has too little. The id is used up.
+          InsufficientFunds: the source has too little, beside what its holds have reserved. The id is used up.
           InvalidAccount: one of the accounts does not exist, is closed (`AccountClosed`), or has another currency
             (`CurrencyMismatch`). The id is used up.
           LimitExceeded: an account is frozen (`AccountFrozen`), the target would pass its ceiling (`CeilingExceeded`),
-            or a balance would not fit in 64 bits. The id is used up.
+            a velocity limit refuses (`VelocityExceeded`), or a balance would not fit in 64 bits. The id is used up.
           IdConflict: the id is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no answer came, and the money may have moved. Send the transfer again with the same id, which
             is in the error's `tx_id`.
@@ -117,7 +126,7 @@ class BankOperations(Client, Protocol):
         """Pay back the transfer with the id `original`, in whole or in part, and return the reversal.
 
         The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
-        that has not been paid back yet. `original` may be one leg of a transaction, such as "order-7#2".
+        that has not been paid back yet. `original` may be a capture, or one leg of a transaction, such as "order-7#2".
 
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
@@ -159,7 +168,7 @@ class BankOperations(Client, Protocol):
     async def get_transfer_status(
         self, tx_id: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
     ) -> Transfer | None:
-        """Return the transfer that is recorded under `tx_id`, or None if none is committed so far.
+        """Return the transfer or capture that is recorded under `tx_id`, or None if none is committed so far.
 
         A refused transfer is returned, too, with its refusal in `error`.
 
@@ -167,8 +176,8 @@ class BankOperations(Client, Protocol):
         lags behind would answer None for a payment that took effect, and a program that relied on that would pay twice.
 
         Raises:
-          NotATransfer: the id is that of a transaction of several legs, or of a leg that is no transfer, such as one
-            with `up_to` that found nothing to move. `get_transaction` reads these.
+          NotATransfer: the id is that of a transaction of several legs, or of a leg that moves no money, such as a hold
+            or one with `up_to` that found nothing to move. `get_transaction` reads these.
         """
         try:
             return await run(self, calls.get_transfer_status(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
@@ -190,3 +199,45 @@ class BankOperations(Client, Protocol):
         """
         batches = calls.batches(transfers, batch_size, self._driver.make_ids)
         return await self._driver.run_batches(batches, self._options.limit_s(timeout_s))
+
+    async def transfer_columns(
+        self,
+        sources: object,
+        targets: object,
+        amounts: object,
+        *,
+        tx_ids: object = None,
+        memos: object = None,
+        references: object = None,
+        reverses: object = None,
+        currencies: object = None,
+        batch_size: int = BATCH_SIZE,
+        timeout_s: float | None = None,
+    ) -> "TransferResults":
+        """Make a transfer for each row of these columns, and return the outcomes as columns. A failure is not raised.
+
+        A column is a list, a numpy array, or a column of pandas, Polars or Arrow. Rows are paired by position. A single
+        value in place of a column counts for every row, except in `tx_ids`. Amounts are integers of minor units, and
+        all other values are texts. In `memos`, `references`, `reverses` and `currencies`, a row may lack its value.
+
+        Without `tx_ids` the client makes ids, which are in the result. A call that is cancelled or interrupted has no
+        result, so only ids that you pass make it safe to repeat such a call.
+
+        The rows travel in requests of `batch_size`, several requests at a time. Each request has `timeout_s` seconds.
+        The rows of one request take effect in order, but a retried request may come after a later one. Once a request
+        has failed as a whole, no further one starts. The rows of all these are `undecided`.
+
+        Raises:
+          TypeError: a value is missing or has another type, such as a float or a Decimal as an amount, or a number as
+            an account. The message names its column and its row. Nothing was sent.
+          InvalidArgument: a value is invalid, or the columns differ in length or in their pandas indexes. `metadata`
+            has the `column`, and the `row`, counted from 0. Nothing was sent.
+        """
+        from bankd.client.core.columns import batches, reading, results  # late, to keep the start of programs fast
+
+        required = {"sources": sources, "targets": targets, "amounts": amounts}
+        others = {"memos": memos, "references": references, "reverses": reverses, "currencies": currencies}
+        columns = reading.read_columns({**required, "tx_ids": tx_ids, **others})
+        made = batches.batches(columns, batch_size, self._driver.make_ids)
+        answers = await self._driver.run_batches(made, self._options.limit_s(timeout_s), batches.PACE)
+        return results.TransferResults([batch.transfers for batch in made], answers)

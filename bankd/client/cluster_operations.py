@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.client.core import calls
+from bankd.client.core import calls, cluster_calls
 from bankd.client.core.pending import Call
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
@@ -54,18 +54,18 @@ class ClusterOperations(Client, Protocol):
 
     async def node_status(self, endpoint: str | None = None, *, timeout_s: float | None = None) -> NodeStatus:
         """Return one node's own view: that of the node at `endpoint`, or of the node that serves this client."""
-        return await _run(self, calls.node_status(), endpoint, timeout_s)
+        return await _run(self, cluster_calls.node_status(), endpoint, timeout_s)
 
     async def members(self, endpoint: str | None = None, *, timeout_s: float | None = None) -> MeshStatus:
         """Return all nodes that one node knows by gossip, including those that wait to be added or are gone."""
-        return await _run(self, calls.members(), endpoint, timeout_s)
+        return await _run(self, cluster_calls.members(), endpoint, timeout_s)
 
     async def digest(self, index: int, *, endpoint: str | None = None, timeout_s: float | None = None) -> DigestReport:
         """Return a node's digest of its state right after the log index `index`.
 
         This waits until the node has applied that index. The index 0 means the last one that it has applied.
         """
-        return await _run(self, calls.digest(index), endpoint, timeout_s)
+        return await _run(self, cluster_calls.digest(index), endpoint, timeout_s)
 
     async def transfer_leader(self, target: str | None = None, *, timeout_s: float | None = None) -> LeadershipMoved:
         """Transfer leadership to the voter `target`, or to the most up-to-date one, and return once it leads.
@@ -73,7 +73,7 @@ class ClusterOperations(Client, Protocol):
         Raises:
           OutcomeUnknown: the answer was lost. `node_status` says who leads.
         """
-        return await _run(self, calls.transfer_leader(target), None, timeout_s)
+        return await _run(self, cluster_calls.transfer_leader(target), None, timeout_s)
 
     async def add_node(
         self,
@@ -157,7 +157,7 @@ class ClusterOperations(Client, Protocol):
           BankError: nothing was changed. `reason` is "CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD" or "MEMBER_NOT_CONNECTED".
             With the last two, `metadata["nodes"]` names the nodes.
         """
-        return await _run(self, calls.upgrade(), None, timeout_s)
+        return await _run(self, cluster_calls.upgrade(), None, timeout_s)
 
     async def snapshot(
         self, endpoint: str | None = None, *, at_least: int | None = None, timeout_s: float | None = None
@@ -176,7 +176,7 @@ class ClusterOperations(Client, Protocol):
             give_up_at = self._driver.now() + limit_s
             at_least = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
             limit_s = max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
-        return await _run(self, calls.trigger_snapshot(at_least), endpoint, limit_s)
+        return await _run(self, cluster_calls.trigger_snapshot(at_least), endpoint, limit_s)
 
     async def fetch_snapshot(
         self,
@@ -202,7 +202,7 @@ class ClusterOperations(Client, Protocol):
         limit_s = self._options.limit_s(timeout_s)
         async with self._driver.pinned_to(endpoint, self._options.retry) as driver:
             while offset < (snapshot.size_bytes if end is None else end):
-                part = await driver.run(calls.read_snapshot(snapshot, offset), limit_s)
+                part = await driver.run(cluster_calls.read_snapshot(snapshot, offset), limit_s)
                 await write(part.data)
                 offset += len(part.data)
 
@@ -226,7 +226,7 @@ async def _statuses(client: Client, limit_s: float) -> Answers:
 
 async def _member_addresses(client: Client, limit_s: float) -> tuple[str, ...]:
     try:
-        status = await client._driver.run(calls.node_status(), limit_s / 2)
+        status = await client._driver.run(cluster_calls.node_status(), limit_s / 2)
     except BankError:
         return client._driver.known_addresses()  # a node may have named the others in its Hello
     if status.leader_id and status.members:
@@ -239,7 +239,7 @@ async def _member_addresses(client: Client, limit_s: float) -> tuple[str, ...]:
 async def _ask_each(client: Client, addresses: Sequence[str], limit_s: float) -> Answers:
     async def ask(address: str) -> tuple[str, NodeStatus | BankError]:
         try:
-            return address, await _run(client, calls.node_status(), address, limit_s)
+            return address, await _run(client, cluster_calls.node_status(), address, limit_s)
         except BankError as error:
             return address, error
 
@@ -271,7 +271,7 @@ async def _take_step(
         left_s = give_up_at - client._driver.now()
         if left_s < CALL_S_MIN:
             raise absent or _change_under_way()
-        call = calls.change_members(step.add, step.remove, is_dry=dry_run)
+        call = cluster_calls.change_members(step.add, step.remove, is_dry=dry_run)
         try:
             report = await client._driver.run(call, min(left_s, STEP_S))
         except BankError as error:

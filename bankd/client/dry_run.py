@@ -35,12 +35,12 @@ def decide_locally(
             returned[transfer.reverses].append(transfer.amount)
     excerpt = Excerpt(
         (DEFAULT_CURRENCY,),
-        {AccountId(account): (balance, "", DEFAULT_BOUNDS, "") for account, balance in balances.items()},
+        {AccountId(account): (balance, "", DEFAULT_BOUNDS, "", 0, 0, ()) for account, balance in balances.items()},
         {TxId(one.tx_id): _row(one, returned.get(one.tx_id, ())) for one in recorded},
     )
     batches = list(calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []))
     commands = [batch.command for batch in batches]
-    outcomes, _ = finish(decide(Ledger, excerpt, LogIndex(index), TimeNs(0), commands, Names()))
+    outcomes, _ = finish(decide(Ledger, excerpt, LogIndex(index), commands, Names()))
     results: list[Transfer] = []
     for batch, done in zip(batches, outcomes, strict=True):
         assert isinstance(done, TransfersDone), f"a valid batch was answered with {done}"

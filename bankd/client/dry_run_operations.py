@@ -1,7 +1,6 @@
 """Define the dry run and its values, once for both clients (see operations.py)."""
 
 from collections.abc import Iterable, Iterator
-from functools import partial
 from itertools import groupby
 from typing import Any, Protocol
 
@@ -9,26 +8,18 @@ import attrs
 
 from bankd.client.core import calls, transactions
 from bankd.client.core.arguments import whole
+from bankd.client.core.call_errors import in_row
+from bankd.client.core.openings import AccountRequest as AccountRequest  # stored pickles find it here
+from bankd.client.core.openings import openings
 from bankd.client.core.pending import Call
-from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.operations import Client, countdown, mode_of, run
 from bankd.client.results import Account, Transfer, TransferRequest
 from bankd.client.transaction_results import Transaction, TransactionRequest
-from bankd.core.ledger.commands import CreateAccount, SubmitTransactions
+from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.ledger.excerpt import Write
-from bankd.errors import AccountExists, BankError, InvalidArgument, LimitExceeded
+from bankd.errors import BankError, InvalidArgument
 from bankd.json_result import json_result
-from bankd.types import LEGS_MAX, AccountId, ReadMode, TxId
-from bankd.wire.refusal_codec import to_error
-
-
-@attrs.frozen
-class AccountRequest:
-    """A call of `create_account` without a currency or settings, for `dry_run`. With them it is a transaction."""
-
-    account: str
-    initial_balance: int = 0
-    request_id: str | None = None
-
+from bankd.types import LEGS_MAX, ReadMode
 
 Request = TransferRequest | TransactionRequest | AccountRequest
 
@@ -66,7 +57,8 @@ class DryRunOperations(Client, Protocol):
         """Return what these writes would answer, one after the other. Nothing is recorded, and no id is used up.
 
         A node decides them by the ledger's own rules, on a copy of what they name. Each write sees what those before it
-        have changed, however many there are. Every caller that may read can make a dry run.
+        have changed, however many there are. All are decided at the moment when the run begins, so no hold expires and
+        no velocity limit starts again between them. Every caller that may read can make a dry run.
 
         `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
         index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000
@@ -100,34 +92,10 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write,
                 for batch in calls.batches(same, LEGS_MAX, client._driver.make_ids):
                     yield batch.command, batch.call()
             elif kind is AccountRequest:
-                yield from [_opening(client, row, request) for row, request in enumerate(same)]
+                yield from [(one.command, one.call()) for one in openings(same, client._driver.make_id)]
             else:
                 kinds = "a TransferRequest, a TransactionRequest or an AccountRequest"
                 raise TypeError(f"row {first} must be {kinds}, not {kind.__name__}")
         except InvalidArgument as error:
-            raise _in_row(error, first + int(error.metadata.get("row", 0))) from None
+            raise in_row(error, first + int(error.metadata.get("row", 0))) from None
         first += len(same)
-
-
-def _opening(client: Client, row: int, request: AccountRequest) -> tuple[Write, Call[Any]]:
-    request_id = id_or_new(client, request.request_id)
-    try:
-        call = calls.create_account(request.account, request.initial_balance, request_id)
-    except InvalidArgument as error:
-        raise _in_row(error, row) from None
-    command = CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id))
-    return command, Call(call.method, call.body, partial(_opened, call), request_id)
-
-
-def _opened(call: Call[Account], body: bytes) -> list[Account | BankError]:
-    try:
-        return [call.decode(body)]
-    except (AccountExists, LimitExceeded) as error:
-        return [error.with_traceback(None)]
-
-
-def _in_row(error: BankError, row: int) -> BankError:
-    """Return the error with this row number, in place of the one that it may have."""
-    message = error.refusal.message.removeprefix(f"row {error.metadata.get('row')}: ")
-    metadata = {**error.metadata, "row": str(row)}
-    return to_error(attrs.evolve(error.refusal, message=f"row {row}: {message}", metadata=metadata))

@@ -3,15 +3,15 @@
 from collections.abc import Collection
 from datetime import date, datetime
 from math import inf
-from time import time_ns
 from typing import Final, Protocol, TypedDict, Unpack, cast
 
 import attrs
 
 from bankd.client.core import calls
 from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds
+from bankd.client.core.pending import Call
 from bankd.client.drivers.base import Driver
-from bankd.client.operations import Client, countdown, mode_of, run
+from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Balance, ChangesPage, Transfer, TransfersPage
 from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import ListTransfers
@@ -32,9 +32,10 @@ class Conditions(TypedDict, total=False):
     statuses: Collection[TransferStatus]  # only transfers with one of these; if empty, all
     text: str  # a part of the memo or of the reference, in upper or lower case
     reference: str  # exactly this reference
+    caller: str  # sent by the caller of this name
     value_date_min: date | str | None  # with a value date on this day or later
     value_date_max: date | str | None  # with a value date on this day or earlier
-    kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, only transfers
+    kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, transfers and captures
     newest_first: bool
     read: ReadMode | None
     at_least: int | None
@@ -63,9 +64,10 @@ class HistoryOperations(Client, Protocol):
         - `until_index` selects transfers recorded up to this log index.
         - `statuses` selects transfers with one of these statuses.
         - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
-        - `reference` selects transfers with exactly this reference.
+        - `reference` selects transfers with exactly this reference. Nodes have an index for it.
+        - `caller` selects transfers that the caller of this name sent. Add `kinds` to see its other rows.
         - `value_date_min` and `value_date_max` select transfers with a value date from and up to these days.
-        - `kinds` selects rows of these kinds, in place of transfers. `list(LegKind)` selects all rows.
+        - `kinds` selects rows of these kinds, in place of transfers and captures. `list(LegKind)` selects all rows.
         - `newest_first` reverses the order. By default the oldest transfer comes first.
         - `read` and `at_least` work as in `get_balance`. Without them the first page is linearizable, whatever the
           client's read mode is.
@@ -76,8 +78,7 @@ class HistoryOperations(Client, Protocol):
         Raises:
           AccountNotFound: the account does not exist.
         """
-        query, mode = _history_query(account, limit, conditions)
-        return await run(self, calls.list_transfers(query, page_token, mode), timeout_s)
+        return await run(self, history_call(account, limit, page_token, conditions), timeout_s)
 
     async def get_balance_at(
         self,
@@ -91,7 +92,7 @@ class HistoryOperations(Client, Protocol):
         """Return the balance that an account had right before `time`, or right after the log index `index`.
 
         Give exactly one of the two. If the time is in the future by this machine's clock, the result is the present
-        balance, and is marked `provisional`.
+        balance, and is marked `provisional`. `held`, `incoming` and `available` are None, because they are not known.
 
         The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
 
@@ -104,7 +105,7 @@ class HistoryOperations(Client, Protocol):
         if index is not None and index < 1:
             raise ValueError(f"index must be 1 or more, not {index}")
         until_ns = None if time is None else moment("time", time)
-        is_future = until_ns is not None and until_ns > time_ns()
+        is_future = until_ns is not None and until_ns > wall_ns(self)
         conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
         if read is not None:
             conditions["read"] = read
@@ -132,7 +133,7 @@ class HistoryOperations(Client, Protocol):
 
         A change is an opened account or a decided transfer. The page begins after `after`, which is the `position` of a
         change or of a page, or a log index. 0 is before the first change. Without `after`, the page is empty and has
-        the latest position. With `kinds`, it has rows of these kinds in place of transfers.
+        the latest position. With `kinds`, it has rows of these kinds in place of transfers and captures.
 
         If there is no change yet, the node waits for one for `wait_s` seconds, but at most 30. This wait is added to
         `timeout_s`. `watch_pages` asks for page after page for you.
@@ -161,7 +162,8 @@ def begin_watch(
     return Watch(driver, after, account, mode, limit_s, ends_at, on_error, row_kinds(kinds))
 
 
-def _history_query(account: str | None, limit: int, conditions: Conditions) -> tuple[ListTransfers, ReadMode]:
+def history_call(account: str | None, limit: int, page_token: str, conditions: Conditions) -> Call[TransfersPage]:
+    """Return the call for one page of a history."""
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
         raise TypeError(f"list_transfers has no argument {min(unknown)!r}")
     until = conditions.get("until")
@@ -176,7 +178,9 @@ def _history_query(account: str | None, limit: int, conditions: Conditions) -> t
         limit=limit,
         kinds=row_kinds(conditions.get("kinds", ())),
         reference=conditions.get("reference", ""),
+        caller=conditions.get("caller", ""),
         value_date_min=day("value_date_min", conditions.get("value_date_min")),
         value_date_max=day("value_date_max", conditions.get("value_date_max")),
     )
-    return query, read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
+    mode = read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
+    return calls.list_transfers(query, page_token, mode)

@@ -5,22 +5,38 @@
 Amounts and bounds are whole numbers of minor units. Every leg may have a `memo`, a `reference` and a `value_date` of
 its own, and otherwise gets those of its transaction.
 
-These functions send nothing, and a leg can be used again. They raise TypeError for an argument of the wrong type. The
-values are validated when the transaction is submitted.
+These functions send nothing, and a leg can be used again. They raise TypeError for an argument of the wrong type.
+Most values are validated when the transaction is submitted.
 """
 
-from collections.abc import Mapping
-from datetime import date
-from typing import Any, Final
+from collections.abc import Iterable, Mapping
+from datetime import date, timedelta
+from typing import Any
 
-from bankd.client.core.arguments import flag, money, notes, packed_labels, text, whole
+from bankd.client.core.arguments import (
+    EXPIRES_IN_DEFAULT,
+    NEVER,
+    Never,
+    flag,
+    last_day,
+    lifetime,
+    money,
+    notes,
+    one_of,
+    packed_labels,
+    packed_limits,
+    text,
+    whole,
+)
+from bankd.client.hold_results import Hold
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger.commands import Leg
+from bankd.core.velocity import NO_LIMITS, Limit
 from bankd.types import AccountId, AccountState, LegKind
 
-__all__ = ["check", "currency", "open", "transfer", "update"]
+__all__ = ["NEVER", "capture", "check", "close_period", "currency", "hold", "open", "release", "transfer", "update"]
 
-_TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
+_TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # globals are faster than members
 
 
 def transfer(
@@ -41,10 +57,10 @@ def transfer(
 
     Args:
       currency: the code of the currency that both accounts have. Without it they must have the default currency.
-      up_to: move what the source has above its floor, at most `amount`. If that is nothing, the leg still succeeds, as
-        a row of the kind "empty".
+      up_to: move what the source has available and its velocity limits allow, at most `amount`. If that is nothing,
+        the leg still succeeds, as a row of the kind "empty".
       sweep: with `up_to`, take only the balance above 0, even if the floor is lower.
-      force: skip the floor, the ceiling and a freeze, as for a chargeback. It needs the role of a manager.
+      force: skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. Only a manager may.
       reverses: the id of an earlier transfer or leg, whose money this one pays back.
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
@@ -63,6 +79,95 @@ def transfer(
     return Leg(_TRANSFER, source, target, amount, values)  # type: ignore[arg-type]
 
 
+def hold(
+    source: str,
+    target: str,
+    amount: int,
+    *,
+    currency: str = "",
+    expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
+    up_to: bool = False,
+    force: bool = False,
+    memo: str = "",
+    reference: str = "",
+    value_date: date | str | None = None,
+) -> Leg:
+    """Return a leg that reserves `amount` minor units of the account `source` for `target`.
+
+    The id of the leg is that of the hold. Among several legs, that is an id such as "order-7#2".
+
+    Args:
+      expires_in: when the ledger releases what is left: after 7 days by default, at most 3,660, or `NEVER`. It is
+        rounded up to milliseconds.
+      up_to: reserve what the source has available and its velocity limits allow, at most `amount`. If that is nothing,
+        the leg still succeeds, and no hold opens.
+      currency: as in `transfer`.
+      force: as in `transfer`.
+
+    Raises:
+      ValueError: `expires_in` is out of range.
+    """
+    if not (type(source) is type(target) is str and type(amount) is int):  # rare
+        source, target, amount = text("source", source), text("target", target), money("amount", amount)
+    values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in)
+    if not (up_to is force is False and currency == memo == reference == "" and value_date is None):
+        values |= notes(memo, reference, value_date)
+        values |= _named(currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force))
+    return Leg(_HOLD, source, target, amount, values)  # type: ignore[arg-type]
+
+
+def capture(
+    hold: Hold | str,
+    amount: int | None = None,
+    *,
+    final: bool = True,
+    force: bool = False,
+    source: str = "",
+    target: str = "",
+    currency: str = "",
+    memo: str = "",
+    reference: str = "",
+    value_date: date | str | None = None,
+) -> Leg:
+    """Return a leg that moves `amount` minor units of a hold to its target. It cannot fail for funds or for a limit.
+
+    Args:
+      hold: a `Hold`, or its id. An id needs the hold's `source` and `target`, and its `currency` unless that is the
+        default one.
+      amount: without one, all that is still held. 0 is invalid.
+      final: release what is left, which ends the hold. Otherwise the hold keeps it for further captures.
+      force: skip a freeze. Only a manager may.
+
+    Raises:
+      ValueError: the accounts are missing or are not those of the `Hold`, or `final` is false without an amount.
+    """
+    values: dict[str, Any] = {}
+    if not (final is True and force is False and memo == reference == "" and value_date is None):
+        values = notes(memo, reference, value_date)
+        values |= _named(keep_open=not flag("final", final), force=flag("force", force))
+        if amount is None and not final:
+            raise ValueError("final=False needs an amount: a capture of all that is held leaves nothing to keep open")
+    return _of_hold(_CAPTURE, hold, amount, source, target, currency, values)
+
+
+def release(
+    hold: Hold | str,
+    amount: int | None = None,
+    *,
+    source: str = "",
+    target: str = "",
+    currency: str = "",
+    memo: str = "",
+    reference: str = "",
+    value_date: date | str | None = None,
+) -> Leg:
+    """Return a leg that gives `amount` minor units of a hold back to its source, or without one all that is still held.
+
+    The hold ends if nothing is left. The arguments and errors are those of `capture`.
+    """
+    return _of_hold(LegKind.RELEASE, hold, amount, source, target, currency, notes(memo, reference, value_date))
+
+
 def open(
     account: str,
     *,
@@ -71,6 +176,7 @@ def open(
     ceiling: int | None = None,
     state: AccountState | str | None = None,
     labels: Mapping[str, str] | None = None,
+    velocity: Iterable[Limit] | None = None,
     exist_ok: bool = False,
     memo: str = "",
     reference: str = "",
@@ -85,9 +191,11 @@ def open(
       ceiling: the highest balance that a credit may leave. By default it has none.
       state: "open", "no-debits", "no-credits", "frozen" or "closed". By default it is open.
       labels: at most 16 pairs of texts, with 512 bytes in all. They stay in the history forever.
+      velocity: at most 4 limits on what may leave or reach it in a day, a week or a month.
       exist_ok: if the account exists with this currency, succeed and change none of its settings.
     """
-    values = _settings(floor, ceiling, state, packed_labels(labels))
+    limits = packed_limits(velocity)
+    values = _settings(floor, ceiling, state, packed_labels(labels), "" if limits == NO_LIMITS else limits)
     values |= _named(currency=text("currency", currency), exist_ok=flag("exist_ok", exist_ok))
     return _of_account(LegKind.OPEN, account, values | notes(memo, reference, value_date))
 
@@ -99,6 +207,7 @@ def update(
     ceiling: int | None = None,
     state: AccountState | str | None = None,
     labels: Mapping[str, str | None] | None = None,
+    velocity: Iterable[Limit] | None = None,
     memo: str = "",
     reference: str = "",
     value_date: date | str | None = None,
@@ -106,15 +215,16 @@ def update(
     """Return a leg that changes the settings that it names. They are those of `open`.
 
     None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound. Labels that are not named stay, and the
-    value None or "" removes one.
+    value None or "" removes one. `velocity` replaces all limits, and `[]` removes them. A limit whose direction, period
+    and offset stay keeps what it has counted.
 
     Raises:
       ValueError: it names no setting.
     """
-    values = _settings(floor, ceiling, state, packed_labels(labels, may_remove=True))
+    values = _settings(floor, ceiling, state, packed_labels(labels, may_remove=True), packed_limits(velocity))
     if not values:
         raise ValueError(
-            "an update must name floor, ceiling, state or labels "
+            "an update must name floor, ceiling, state, labels or velocity "
             "(None leaves a setting as it is; to remove a bound, pass NO_FLOOR or NO_CEILING)"
         )
     return _of_account(LegKind.UPDATE, account, values | notes(memo, reference, value_date))
@@ -133,7 +243,7 @@ def check(
 ) -> Leg:
     """Return a leg that refuses the transaction unless the account meets these conditions, after the legs before it.
 
-    The limits are included. What is available is the balance above the floor.
+    The limits are included. What is available is the balance above the floor, less what is held.
 
     Raises:
       ValueError: it names no condition.
@@ -167,16 +277,45 @@ def currency(
     return Leg(LegKind.CURRENCY, values=values | notes(memo, reference, value_date))
 
 
+def close_period(day: date | str, *, memo: str = "", reference: str = "", value_date: date | str | None = None) -> Leg:
+    """Return a leg that closes all days up to `day`, or to the end of a month such as "2026-11".
+
+    From then on no leg may have a value date on one of these days. This cannot be undone. If the day is closed already,
+    the leg succeeds and changes nothing.
+    """
+    return Leg(LegKind.CLOSE_PERIOD, values={"last_day": last_day(day), **notes(memo, reference, value_date)})
+
+
+def _of_hold(
+    kind: LegKind, hold: Hold | str, amount: int | None, source: str, target: str, currency: str, values: dict[str, Any]
+) -> Leg:
+    if isinstance(hold, Hold):
+        own = (hold.source, hold.target, hold.currency)
+        if (source or target or currency) and (source or own[0], target or own[1], currency or own[2]) != own:
+            raise ValueError(f"hold {hold.id} has another source, target or currency (with a Hold, leave them out)")
+        values["hold"], (source, target, currency) = hold.id, own
+    else:
+        values["hold"] = text("the id of a hold", hold)
+        source, target, currency = text("source", source), text("target", target), text("currency", currency)
+        if not (source and target):
+            raise ValueError("the id of a hold needs its source and its target (or pass the Hold from get_hold)")
+    if currency:
+        values["currency"] = currency
+    if amount is None:
+        values["rest"], amount = True, 0
+    elif type(amount) is not int:
+        amount = money("amount", amount)
+    return Leg(kind, source, target, amount, values)  # type: ignore[arg-type]
+
+
 def _of_account(kind: LegKind, account: str, values: dict[str, Any]) -> Leg:
     return Leg(kind, AccountId(text("account", account)), values=values)
 
 
-def _settings(floor: int | None, ceiling: int | None, state: str | None, labels: str) -> dict[str, Any]:
-    values = _bounds(floor=floor, ceiling=ceiling) | _named(account_labels=labels)
+def _settings(floor: int | None, ceiling: int | None, state: str | None, labels: str, limits: str) -> dict[str, Any]:
+    values = _bounds(floor=floor, ceiling=ceiling) | _named(account_labels=labels, velocity=limits)
     if state is not None:
-        if (state := text("state", state)) not in tuple(AccountState):
-            raise ValueError(f"state must be one of {', '.join(AccountState)}, not {state[:64]!r}")
-        values["state"] = state
+        values["state"] = one_of("state", state, tuple(AccountState))
     return values
 
 

@@ -43,5 +43,10 @@ def countdown(client: Client, timeout_s: float | None) -> Callable[[], float]:
     return lambda: max(ends_s - client._driver.now(), CALL_S_MIN)
 
 
+def wall_ns(client: Client) -> int:
+    """Return the time of this machine, or that of a bank in this process, whose clock a test may have set."""
+    return client._options.clock_ns()
+
+
 async def run(client: Client, call: Call[T], timeout_s: float | None) -> T:
     return await client._driver.run(call, client._options.limit_s(timeout_s))

@@ -3,13 +3,15 @@
 import re
 from collections.abc import Callable, Mapping, Sequence
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Final
+from time import time_ns
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import attrs
 
 from bankd import address
 from bankd.address import join_address
 from bankd.client.core.arguments import read_mode, seconds
+from bankd.client.core.ids import check_id_prefix
 from bankd.client.retry import RetryPolicy
 from bankd.errors import CertificateUnusable
 from bankd.types import LINEARIZABLE, ClusterId, ReadMode
@@ -26,7 +28,25 @@ ONE_TRY: Final = RetryPolicy(tries_max=1)
 
 
 if TYPE_CHECKING:
+    from socket import socket
+
     from bankd.tls.credentials import Credentials  # programs without TLS never load OpenSSL
+
+
+class LocalNode(Protocol):
+    """A node in the client's own process (`bankd.embedded`). Connections to its address do not use the network."""
+
+    @property
+    def address(self) -> str: ...
+
+    def clock_ns(self) -> int:
+        """Return the time of the node's clock, in nanoseconds since 1970 UTC."""
+
+    def check(self) -> None:
+        """Raise Unavailable, with the cause, if the node takes no calls from this process."""
+
+    def connect(self) -> "socket":
+        """Return a non-blocking socket that is connected to the node. Raises as `check`, or OSError. Never waits."""
 
 
 def _load_credentials(options: "ClientOptions") -> "Credentials | None":
@@ -44,6 +64,10 @@ def _load_credentials(options: "ClientOptions") -> "Credentials | None":
         return Credentials(CertificateFiles(*[str(path or "") for path in (ca, certificate, key)]))
     except CertificateUnusable as error:
         raise ValueError(str(error)) from None
+
+
+def _wall_clock(options: "ClientOptions") -> Callable[[], int]:
+    return time_ns if options.local_node is None else options.local_node.clock_ns
 
 
 def _time_limit(timeout_s: float) -> float:
@@ -82,7 +106,7 @@ class ClientOptions:
     client accepts the cluster whose node answers first.
 
     Raises:
-      ValueError: an endpoint, a limit or a certificate is invalid.
+      ValueError: an endpoint, a limit, a certificate or the id prefix is invalid.
     """
 
     endpoints: tuple[str, ...] = attrs.field(converter=parse_endpoints)
@@ -95,9 +119,12 @@ class ClientOptions:
     certificate: FilePath | None = None
     key: FilePath | None = None
     token: str = attrs.field(default="", repr=False)
+    local_node: LocalNode | None = None
     follow_leader: bool = True
     cluster_id: ClusterId = ClusterId(0)
     credentials: "Credentials | None" = attrs.field(default=attrs.Factory(_load_credentials, takes_self=True))
+    clock_ns: Callable[[], int] = attrs.field(default=attrs.Factory(_wall_clock, takes_self=True))
+    id_prefix: str = attrs.field(default="", converter=check_id_prefix)
 
     def __attrs_post_init__(self) -> None:
         if self.token and self.credentials is None and not all(map(address.is_loopback, self.endpoints)):
@@ -165,4 +192,5 @@ _SETTINGS: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {
     "ca": ("ca", str),
     "certificate": ("certificate", str),
     "key": ("key", str),
+    "id_prefix": ("id_prefix", str),
 }

@@ -4,6 +4,7 @@ Most methods are defined in the modules `*_operations`.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from datetime import datetime
 from types import TracebackType
 from typing import Self, Unpack
 
@@ -15,16 +16,20 @@ from bankd.client.drivers.base import blocking, run_blocking
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
+from bankd.client.hold_operations import PAGE_HOLDS_MAX, HoldOperations
+from bankd.client.hold_results import Hold
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
     TIMEOUT_S,
     ClientOptions,
     FilePath,
+    LocalNode,
     parse_url,
 )
 from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
+from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.watch import OnError
 from bankd.status import SnapshotTaken
@@ -59,6 +64,9 @@ class SyncBankClient:
       certificate: a PEM file with the certificate that says who the client is.
       key: a PEM file with the private key of that certificate.
       token: a token that says who the client is. It is sent only over TLS, or to this machine.
+      local_node: a node in this process. `bankd.embedded` passes it.
+      id_prefix: what every id that the client makes begins with, at most 64 bytes. It is for a caller that may use only
+        such ids. An id that you give is sent as it is.
     """
 
     def __init__(
@@ -74,19 +82,24 @@ class SyncBankClient:
         certificate: FilePath | None = None,
         key: FilePath | None = None,
         token: str = "",
+        local_node: LocalNode | None = None,
+        id_prefix: str = "",
     ) -> None:
-        """Check the arguments, without connecting. Raises ValueError for an invalid endpoint, limit or certificate."""
-        options = ClientOptions(endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token)
+        """Check the arguments, without connecting. Raises ValueError for one that is invalid."""
+        options = ClientOptions(
+            endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
+            id_prefix=id_prefix,
+        )  # fmt: skip
         self._driver = SyncDriver(options)
         self._options = options
-        self.cluster = SyncClusterAdmin(self._driver, options)
+        self.cluster = SyncClusterAdmin(self._driver, options)  # the calls for operators
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:
         """Make a client from a URL such as "bank://h1:7401,h2:7401/main?timeout=2s".
 
-        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate` and
-        `key`. Keyword arguments are passed to the constructor, and win over the URL.
+        The path is the name of the cluster. The query may set `timeout`, `max_in_flight`, `ca`, `certificate`, `key`
+        and `id_prefix`. Keyword arguments are passed to the constructor, and win over the URL.
 
         Raises:
           ValueError: the URL or one of its settings is invalid.
@@ -110,16 +123,20 @@ class SyncBankClient:
         self._driver.close()
 
     make_tx_id = LocalOperations.make_tx_id
+    make_tx_ids = LocalOperations.make_tx_ids
     create_account = blocking(AccountOperations.create_account)
+    create_accounts = blocking(AccountOperations.create_accounts)
     update_account = blocking(AccountOperations.update_account)
     close_account = blocking(AccountOperations.close_account)
     get_account = blocking(AccountOperations.get_account)
     get_balance = blocking(AccountOperations.get_balance)
     list_accounts = blocking(AccountOperations.list_accounts)
     sum_balances = blocking(AccountOperations.sum_balances)
+    trial_balance = blocking(AccountOperations.trial_balance)
     transfer = blocking(BankOperations.transfer)
     try_transfer = blocking(BankOperations.try_transfer)
     transfer_many = blocking(BankOperations.transfer_many)
+    transfer_columns = blocking(BankOperations.transfer_columns)
     get_transfer_status = blocking(BankOperations.get_transfer_status)
     reverse = blocking(BankOperations.reverse)
     submit = blocking(TransactionOperations.submit)
@@ -128,11 +145,19 @@ class SyncBankClient:
     dry_run = blocking(DryRunOperations.dry_run)
     get_transaction = blocking(TransactionOperations.get_transaction)
     reverse_transaction = blocking(TransactionOperations.reverse_transaction)
+    hold = blocking(HoldOperations.hold)
+    capture = blocking(HoldOperations.capture)
+    release = blocking(HoldOperations.release)
+    get_hold = blocking(HoldOperations.get_hold)
+    list_holds = blocking(HoldOperations.list_holds)
     add_currency = blocking(TransactionOperations.add_currency)
     list_currencies = blocking(TransactionOperations.list_currencies)
+    close_period = blocking(TransactionOperations.close_period)
+    list_closed_periods = blocking(TransactionOperations.list_closed_periods)
     list_transfers = blocking(HistoryOperations.list_transfers)
     list_changes = blocking(HistoryOperations.list_changes)
     get_balance_at = blocking(HistoryOperations.get_balance_at)
+    statement = blocking(StatementOperations.statement)
 
     def iter_accounts(
         self,
@@ -143,16 +168,19 @@ class SyncBankClient:
         timeout_s: float | None = None,
         prefix: str = "",
         labels: Mapping[str, str] | None = None,
+        at: "datetime | int | None" = None,
+        at_index: int | None = None,
     ) -> Iterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
-        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds.
+        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
+        accounts are those of that moment, without settings and holds, as in `trial_balance`.
 
         Raises:
           BankError: the bank changed between two pages, and the node is too old to look back (reason
             "PROGRAM_TOO_OLD").
         """
-        index = None
+        index = at_index
         while True:
             page = self.list_accounts(
                 after=after,
@@ -163,11 +191,29 @@ class SyncBankClient:
                 at_index=index,
                 prefix=prefix,
                 labels=labels,
+                at=at,
+                balances_only=at_index is not None,
             )
             yield from page.accounts
             if not page.more:
                 return
             after, index = page.next_after, page.index
+
+    def iter_holds(
+        self, account: str | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
+    ) -> Iterator[Hold]:
+        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
+
+        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
+        once. The errors are those of `list_holds`.
+        """
+        after = ""
+        while True:
+            page = self.list_holds(account, after=after, limit=PAGE_HOLDS_MAX, read=read, timeout_s=timeout_s)
+            yield from page.holds
+            after = page.next_after
+            if not after:
+                return
 
     def iter_transfers(
         self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
@@ -201,7 +247,7 @@ class SyncBankClient:
 
         The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
         log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers.
+        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
 
         It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
 

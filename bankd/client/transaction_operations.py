@@ -1,4 +1,4 @@
-"""Define the methods for transactions and currencies, once for both clients (see operations.py)."""
+"""Define the methods for transactions, currencies and periods, once for both clients (see operations.py)."""
 
 from collections.abc import Iterable, Mapping
 from datetime import date
@@ -11,14 +11,14 @@ from bankd.client.core.refusals import nothing_to_reverse
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.options import BATCH_SIZE
 from bankd.client.results import Transfer
-from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
-from bankd.errors import AccountNotFound, Code, InvalidArgument, Refusal
-from bankd.types import LINEARIZABLE, Currency, LegKind, ReadMode
+from bankd.errors import AccountNotFound, Code, InvalidArgument, NotAllowed, Refusal
+from bankd.types import LINEARIZABLE, PAYMENT_KINDS, Currency, LegKind, ReadMode
 
 
 class TransactionOperations(Client, Protocol):
-    """The methods for transactions and currencies. Writes need cluster version 7."""
+    """The methods for transactions, currencies and closed periods. Writes need cluster version 7."""
 
     async def submit(
         self: Client,
@@ -98,6 +98,8 @@ class TransactionOperations(Client, Protocol):
 
         A refused one is returned, too. The id of a leg finds its whole transaction, and a transfer is a transaction
         with one leg. As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
+
+        A caller with read prefixes gets only the legs that name one of its accounts. Each has its number in `leg`.
         """
         try:
             return await run(self, calls.get_transaction(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
@@ -113,15 +115,17 @@ class TransactionOperations(Client, Protocol):
         reference: str = "",
         timeout_s: float | None = None,
     ) -> Transaction:
-        """Pay back what is left of each transfer of the transaction `original`, last first, and return the reversal.
+        """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
-        The reversal is one transaction, with the id `tx_id`. Legs of other kinds, such as `open`, are not undone.
+        The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
+        `hold`, are not undone, and no hold reopens.
 
         Raises:
           InvalidReversal: nothing is left, the original was refused, or one of its legs cannot be reversed (K20).
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           AccountNotFound: no transaction has the id `original`.
           InvalidArgument: `original` is the id of one leg of several. `reverse` pays back a single leg.
+          NotAllowed: the caller is a tenant, and the transaction has a leg between other accounts.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
@@ -131,6 +135,9 @@ class TransactionOperations(Client, Protocol):
             advice = f"reverse {first.tx_id} as a whole, or use reverse for a leg that moved money"
             message = f"{original} is one leg of the transaction {first.tx_id} ({advice})"
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
+        if len(first.legs) < first.legs[0].legs:
+            message = f"this caller does not see all legs of {original}, so it must reverse its own by their ids"
+            raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
         sent = None if tx_id is None else await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
         legs = _reversing_legs(first, sent)
         return await TransactionOperations.submit(
@@ -166,19 +173,44 @@ class TransactionOperations(Client, Protocol):
         """
         return await run(self, calls.list_currencies(mode_of(self, read, at_least)), timeout_s)
 
+    async def close_period(
+        self, day: date | str, *, tx_id: str | None = None, timeout_s: float | None = None
+    ) -> Transaction:
+        """Close all days up to `day`, or to the end of a month such as "2026-11". Only an admin may.
+
+        From then on no statement of these days changes: a leg with a value date on one of them raises `PeriodClosed`.
+        This cannot be undone. If the day is closed already, the call succeeds and changes nothing. It is a transaction
+        of one `legs.close_period`, and needs cluster version 9. Other errors are those of `submit`.
+
+        Raises:
+          PeriodNotOver: the day has not ended in every time zone. It has at noon of the next day, in UTC.
+        """
+        return await TransactionOperations.submit(self, [make_leg.close_period(day)], tx_id=tx_id, timeout_s=timeout_s)
+
+    async def list_closed_periods(
+        self, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+    ) -> tuple[ClosedPeriod, ...]:
+        """Return the closed periods, the oldest first. A value date must be after the `last_day` of the last one.
+
+        `read` and `at_least` work as in `get_balance`.
+        """
+        return await run(self, calls.list_closed_periods(mode_of(self, read, at_least)), timeout_s)
+
 
 def _reversing_legs(original: Transaction, sent: Transaction | None) -> list[Leg]:
     """Return the legs that reverse a transaction. `sent` is what is recorded under the id of the reversal.
 
     A retry must send the legs of the first try, although less may be left by now.
     """
-    paid = {leg.tx_id: leg for leg in reversed(original.legs) if leg.ok and leg.kind is LegKind.TRANSFER}
+    paid = {leg.tx_id: leg for leg in reversed(original.legs) if leg.ok and leg.kind in PAYMENT_KINDS}
     rests = [(leg, leg.amount - leg.reversed) for leg in paid.values() if leg.reversed < leg.amount]
     # If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
     if sent is not None and all(leg.reverses in paid for leg in sent.legs) and not (sent.ok and rests):
         rests = [(paid[leg.reverses], leg.amount) for leg in sent.legs]
     if not rests:
         why = "was reversed already" if paid else "moved no money"
+        if not paid and any(leg.ok and leg.kind is LegKind.HOLD for leg in original.legs):
+            why += " (a hold is released, and only its captures are reversed)"
         raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}")
     return [_reversing_leg(leg, amount) for leg, amount in rests]
 

@@ -1,15 +1,28 @@
-"""Define the values of the calls for transactions and sums. They follow the conventions of results.py."""
+"""Define the values of the calls for transactions, sums and periods. They follow the conventions of results.py."""
 
-from collections.abc import Mapping, Sequence
-from datetime import date
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import date, datetime
 
 import attrs
 
-from bankd.client.results import NO_FIELDS, Transfer, beyond_status, fast_maker, reason_of, rfc3339, without_none
+from bankd.client.result_parts import (
+    NO_FIELDS,
+    OrNone,
+    beyond_status,
+    fast_maker,
+    holds_json,
+    reason_of,
+    rfc3339,
+    without_none,
+)
+from bankd.client.results import Account, Transfer
 from bankd.core.ledger.commands import Leg
+from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
 from bankd.json_result import Json, json_result
 from bankd.types import Currency, Reason, TransferStatus
+from bankd.units import to_datetime
 
 
 @attrs.frozen
@@ -50,8 +63,8 @@ class Transaction:
     reference: str = ""
     value_date: date | None = None
     labels: Mapping[str, str] = NO_FIELDS
-    caller: str = attrs.field(default="", eq=False)  # these two as in Transfer
-    repeated: bool = attrs.field(default=False, eq=False)
+    caller: str = attrs.field(default="", eq=False)  # the authenticated caller that first sent it
+    repeated: bool = attrs.field(default=False, eq=False)  # the id was recorded before, and nothing moved now
 
     @property
     def ok(self) -> bool:
@@ -62,6 +75,16 @@ class Transaction:
     def reason(self) -> Reason | None:
         """What the ledger decided, and why. It is None without a recorded outcome."""
         return reason_of(self.status, self.error)
+
+    @property
+    def time(self) -> datetime | None:
+        """When it was decided, in UTC. It is None without a recorded outcome."""
+        return to_datetime(self.time_ns) if self.time_ns else None
+
+    @property
+    def exceeded(self) -> LimitUse | None:
+        """The velocity limit that refused it, and what was used of that limit. It is None for any other outcome."""
+        return next((leg.exceeded for leg in self.legs if leg.exceeded is not None), None)
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON. `error` has the shape of `BankError.to_dict`."""
@@ -92,22 +115,111 @@ new_transaction = fast_maker(Transaction)
 @json_result
 @attrs.frozen
 class BalanceSum:
-    """The sum of the balances of so many `accounts` of one currency, in minor units. It may pass 64 bits."""
+    """The sum of the balances of so many `accounts` of one currency, in minor units. It may pass 64 bits.
+
+    At a past moment and in a trial balance, `held` and `incoming` are None, and `positive` is known.
+    """
 
     currency: Currency
     balance: int
     accounts: int
+    held: int | OrNone = 0  # the sum of the open holds from these accounts
+    incoming: int | OrNone = 0  # the sum of the open holds to them
+    positive: int | None = None  # the sum of the balances above 0
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON. The code is empty for a default currency that has none."""
         currency = {"currency": self.currency.code, "exponent": self.currency.exponent}
-        return {**currency, "balance": str(self.balance), "accounts": str(self.accounts)}
+        holds = holds_json(self.held, self.incoming)
+        positive = {} if self.positive is None else {"positive": str(self.positive)}
+        return {**currency, "balance": str(self.balance), "accounts": str(self.accounts), **holds, **positive}
 
 
 @json_result
 @attrs.frozen
 class Sums:
-    """A sum for each currency that one of the accounts has, as of the log index `index`."""
+    """A sum for each currency that one of the accounts has, as of the log index `index`.
+
+    `provisional` says that `at` has not come by the node's clock. The sums are then the present ones.
+    """
 
     sums: tuple[BalanceSum, ...]
     index: int
+    provisional: bool = False
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        sums = [one.to_dict() for one in self.sums]
+        return without_none({"sums": sums, "index": str(self.index), "provisional": self.provisional or None})
+
+
+@json_result
+@attrs.frozen
+class TrialBalance:
+    """The balances of accounts as of the log index `index`, and what they add up to in each currency.
+
+    `provisional` says that `at` has not come by the node's clock. The balances are then the present ones.
+    """
+
+    accounts: tuple[Account, ...]  # in byte order of their ids
+    sums: tuple[BalanceSum, ...]  # of these accounts, the default currency first
+    index: int
+    provisional: bool = False
+
+    @property
+    def is_balanced(self) -> bool:
+        """Whether each sum is 0. That must be so unless a prefix, labels or a tenant's rights select the accounts."""
+        return not any(one.balance for one in self.sums)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        accounts = [account.to_dict() for account in self.accounts]
+        return {"accounts": accounts, **Sums(self.sums, self.index, self.provisional).to_dict()}
+
+
+class RunningSums:
+    """Adds up accounts page by page, for a list that is not kept."""
+
+    def __init__(self) -> None:
+        self._balances, self._positives, self._counts = Counter[str](), Counter[str](), Counter[str]()
+
+    def add(self, accounts: Iterable[Account]) -> None:
+        for account in accounts:
+            self._balances[account.currency] += account.balance
+            self._positives[account.currency] += max(account.balance, 0)
+            self._counts[account.currency] += 1
+
+    @property
+    def has_codes(self) -> bool:
+        """Whether `sums` needs the currencies of the bank."""
+        return any(self._counts)
+
+    def sums(self, currencies: Iterable[Currency]) -> tuple[BalanceSum, ...]:
+        """Return the sums in the order of these currencies. The default one may have got its code between two pages."""
+        found = []
+        for currency in currencies:
+            codes = {currency.code, ""} if currency.is_default else {currency.code}
+            balance, positive, count = [
+                sum(totals[code] for code in codes) for totals in (self._balances, self._positives, self._counts)
+            ]
+            found += [BalanceSum(currency, balance, count, None, None, positive)] if count else []
+        return tuple(found)
+
+
+@json_result
+@attrs.frozen
+class ClosedPeriod:
+    """All days up to `last_day` are closed since the log entry with this `index` and time."""
+
+    last_day: date
+    index: int
+    time_ns: int
+
+    @property
+    def time(self) -> datetime:
+        """When it was closed, in UTC."""
+        return to_datetime(self.time_ns)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return {"last_day": self.last_day.isoformat(), "index": str(self.index), "time": rfc3339(self.time_ns)}

@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 
 from bankd.client import SyncBankClient, Transfer
-from bankd.types import LegKind
+from bankd.types import PAYMENT_KINDS, LegKind
 from bankd.units import format_money
 
 # Opening balances in minor units. Fixed request ids make it harmless to open the accounts again.
@@ -20,7 +20,7 @@ SAMPLE_ACCOUNTS: Final = {"alice": 1_000_00, "bob": 500_00, "carol": 250_00, "da
 
 @attrs.define
 class ExpectedBalances:
-    """Balances as they must be, and every acknowledged transfer."""
+    """Balances as they must be, and every acknowledged transfer and capture."""
 
     balances: dict[str, int]
     acknowledged: list[Transfer] = attrs.field(factory=list)
@@ -37,7 +37,7 @@ class ExpectedBalances:
         for row in rows:
             if row.kind is LegKind.OPEN and row.ok:
                 self.balances.setdefault(row.source, 0)
-            elif row.kind is LegKind.TRANSFER:
+            elif row.kind in PAYMENT_KINDS:
                 self.acknowledged.append(row)
                 if row.ok:
                     self.balances[row.source] -= row.amount

@@ -1,4 +1,4 @@
-"""`bankd demo --tour`: a split payment and an exchange, then the leader is killed under load, and nothing is lost.
+"""`bankd demo --tour`: payments of several kinds, then the leader is killed under load, and nothing is lost.
 
 The tour checks every claim that it prints against its own record of the balances (expected_balances.py). A wrong
 balance, a lost or doubled transfer, or a digest that differs ends it with an error that says what was found.
@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from bankd.client import NO_FLOOR, SyncBankClient, Transaction, legs
-from bankd.core.versions import TRANSACTIONS_SINCE
+from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
 from bankd.errors import BankError
@@ -45,12 +45,16 @@ def show(cluster: LocalCluster) -> None:
             f"Accounts: {sample_balances(expected)}", "  (paid out by the system account @opening: the sum of all is 0)"
         )
         move_by_hand(client, expected)
-        if client.cluster.node_status().cluster_version >= TRANSACTIONS_SINCE:
+        version = client.cluster.node_status().cluster_version
+        if version >= TRANSACTIONS_SINCE:
             open_market(client, expected)
             split_payment(client, expected)
             exchange(client, expected)
+        if version >= HOLDS_SINCE:
+            card_payment(client, expected)
         else:
-            say("Transactions are left out: the kept cluster has an older version (bankctl cluster upgrade raises it)")
+            missing = "Holds" if version >= TRANSACTIONS_SINCE else "Transactions and holds"
+            say(f"{missing} are left out: the kept cluster has an older version (bankctl cluster upgrade raises it)")
         killed = lose_the_leader(cluster, client, expected)
         compare(client, expected)
         bring_back(client, cluster, killed)
@@ -130,8 +134,27 @@ def exchange(client: SyncBankClient, expected: ExpectedBalances) -> None:
     )
 
 
+def card_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
+    """Reserve money, and then capture a part of it and pay a fee in one transaction."""
+    expected.record(client.transfer("ext", "erin", 50_00))
+    before = client.get_account("erin")
+    hold = client.hold("erin", "shop", 50_00)
+    during = client.get_account("erin")
+    check((during.balance, during.held) == (before.balance, before.held + 50_00), f"{hold} left erin with {during}")
+    paid = client.submit([legs.capture(hold, 42_00), legs.transfer("shop", "fees", 1_00)])
+    expected.record(*paid.legs)
+    after = client.get_account("erin")
+    check(after.held == before.held, f"a final capture left money reserved: {after}")
+    say(
+        f"A card payment begins with a hold of 50.00: erin has {format_money(during.balance)}, "
+        f"and {format_money(during.available or 0)} of it is available",
+        f"  captured with its fee in one transaction: {moves(paid)}",
+        f"  the rest is released: {format_money(after.available or 0)} is available",
+    )
+
+
 def moves(transaction: Transaction) -> str:
-    """Describe the transfers of a transaction, each with the decimals of its currency."""
+    """Describe the transfers and captures of a transaction, each with the decimals of its currency."""
     return ", ".join(
         f"{leg.source} -> {leg.target} {format_money(leg.amount, leg.exponent, leg.currency)}"
         for leg in transaction.legs

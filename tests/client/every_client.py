@@ -7,6 +7,7 @@ async def test_balance(client, server): ...             # with a client of the s
 async def test_leader_is_followed(connect): ...         # with a function that makes clients, as `BankClient` does
 """
 
+import asyncio
 from inspect import Parameter, Signature, signature
 
 import anyio
@@ -57,7 +58,10 @@ def async_client(scenario, kinds=("trio", "asyncio")):
 
         ended = []
         connect = blocking if kind == "blocking" else BankClient
-        anyio.run(main, backend="asyncio" if kind == "blocking" else kind)
+        if kind == "trio":
+            anyio.run(main, backend="trio")
+        else:
+            asyncio.run(main())  # anyio.run would mark the context as asyncio's, which uvicorn does not do.
         assert ended, "the scenario was cancelled before its end"
 
     first, *others = signature(scenario).parameters.values()

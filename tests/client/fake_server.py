@@ -65,7 +65,7 @@ from bankd.wire.requests import (
     decode_request,
 )
 from bankd.wire.responses import encode_response
-from bankd.wire.snapshot_codec import PART_BYTES_MAX, snapshot_not_found
+from bankd.wire.snapshots.calls import PART_BYTES_MAX, snapshot_not_found
 from tests.client.snapshots import snapshot_of
 
 UNUSED_S_MAX = 20  # only a test that fails waits this long for a connection to end
@@ -153,15 +153,17 @@ class FakeBank:
     clock_ns: int = FIRST_TIME_NS  # each command comes a second after the one before
     _index: int = 0
 
-    def apply(self, command):
+    def apply(self, *commands):
         with self.lock:
             self._index += 1
             time_ns = TimeNs(self.clock_ns + self._index * 1_000_000_000)
             self.lock.notify_all()
-            return self.ledger.apply(LogIndex(self._index), time_ns, [command])[0]
+            return next(iter(self.ledger.apply(LogIndex(self._index), time_ns, commands)), None)
 
     def wait_for_change(self, query, wait_s, node_id):
         with self.lock:
+            if self.ledger.due_hold_count(self.clock_ns + (self._index + 1) * 1_000_000_000):
+                self.apply()  # as an idle leader does
             is_over = lambda: query.after.index <= self.ledger.applied_index or node_id in self.stopped  # noqa: E731
             self.lock.wait_for(is_over, wait_s)
 
@@ -437,7 +439,7 @@ class FakeServer:
                 return not_leader(None)
             case Read(query=query):
                 with bank.lock:
-                    answer, index = bank.ledger.read(query), bank.ledger.applied_index
+                    answer, index = bank.ledger.read(query, bank.clock_ns), bank.ledger.applied_index
                 return encode_response(method, request, answer, index=index)
             case GetNodeStatus():
                 return encode_response(method, request, self._status())

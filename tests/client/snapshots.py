@@ -8,7 +8,7 @@ from bankd.status import SnapshotPart, SnapshotTaken
 from bankd.storage.snapshots.format import ZSTD_LEVEL, ChunkCodec, SnapshotHeader, encode_footer, encode_header
 from bankd.types import NodeId, Term
 from bankd.wire.entries import encode_configuration
-from bankd.wire.snapshot_rows import encode_block
+from bankd.wire.snapshots.rows import encode_block
 
 TERM = Term(1)
 MEMBERS = ("n1", "n2", "n3")

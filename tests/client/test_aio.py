@@ -8,7 +8,8 @@ import pytest
 
 from bankd.errors import OutcomeUnknown, Unavailable
 from tests.client.every_client import async_client
-from tests.client.fake_server import Hang, Hold, NeverAnswer
+from tests.client.fake_server import FakeServer, Hang, Hold, NeverAnswer, Refuse
+from tests.client.table import leader_is
 
 
 async def cancel_unanswered_read(client, server):
@@ -84,3 +85,16 @@ async def test_closing_ends_waiting_calls(client, server):
 async def test_client_that_was_not_opened_says_so(connect):
     with pytest.raises(RuntimeError, match="async with"):
         await connect().get_balance("a")
+
+
+@async_client
+async def test_answer_that_names_another_leader_opens_a_connection_while_a_call_waits(client, server):
+    with FakeServer(server.bank, node_id="n2") as leader:
+        server.script(NeverAnswer(), Refuse(leader_is("n2", leader.address)))
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(client.get_balance, "a")
+            while not server.requests:  # noqa: ASYNC110  # The server runs in threads.
+                await anyio.sleep(0.001)
+            assert (await client.get_balance("a")).balance == 1000
+            tasks.cancel_scope.cancel()
+        assert leader.connections == 1

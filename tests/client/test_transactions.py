@@ -378,7 +378,7 @@ def test_history_and_watch_show_other_kinds_only_on_request(bank):
         (lambda bank: bank.submit(CHECKOUT * 501), errors.InvalidArgument, "1 to 1000 legs, not 1002"),
         (lambda bank: bank.submit_many([CHECKOUT]), TypeError, "row 0 must be a TransactionRequest"),
         (lambda bank: bank.list_transfers(kinds="open"), TypeError, "kinds must be a collection"),
-        (lambda bank: bank.list_changes(kinds=["hold"]), ValueError, "'hold' is not a kind of row"),
+        (lambda bank: bank.list_changes(kinds=["held"]), ValueError, "'held' is not a kind of row"),
         (lambda bank: bank.sum_balances(labels={"k": "\ud800"}), errors.InvalidArgument, "labels must be"),
     ],
 )
@@ -403,6 +403,7 @@ def test_older_node_is_sent_nothing_that_it_would_ignore(client, server):
         lambda: client.list_accounts(labels={"k": "v"}),
         lambda: client.list_transfers(kinds=["open"]),
         lambda: client.list_transfers(reference="r"),
+        lambda: client.list_transfers(caller="shop"),
         lambda: client.list_transfers(value_date_min=DAY),
         lambda: client.list_transfers(value_date_max=DAY),
         lambda: next(client.watch(kinds=["open"])),

@@ -79,6 +79,8 @@ def test_tour_finds_every_balance_right_and_leaves_nothing_behind():
         r"^A split payment, all or nothing: erin -> shop 87.00, erin -> fees 3.00, erin -> tax 10.00$",
         r"^  refused at its leg 3, so no leg took effect: erin still has 20.00$",
         r"^An exchange, .*: erin -> ext 20.00, ext:yen -> erin:yen 3260 JPY$",
+        r"^A card payment begins with a hold of 50.00: erin has 50.00, and 0.00 of it is available$",
+        r"^  the rest is released: 8.00 is available$",
         r"^  each of \d{3} acknowledged transfers is recorded, once, at its log index$",
         r"^  the digest of the state at that index is the same on all nodes: [0-9a-f]{32}$",
         r"^Everything is stopped\.",

@@ -4,6 +4,7 @@ import attrs
 import pytest
 
 from bankd.client import SyncBankClient
+from bankd.core.versions import HOLDS_SINCE
 from bankd.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.types import TransferStatus
 from tests.client.fake_server import FakeServer
@@ -12,6 +13,7 @@ from tests.client.fake_server import FakeServer
 @pytest.fixture
 def client():
     with FakeServer() as server, SyncBankClient(server.address) as client:
+        server.reads = HOLDS_SINCE
         yield client
 
 
@@ -31,6 +33,13 @@ def test_cluster_has_the_expected_balances_after_transfers_and_refusals(client):
     ]
     assert sample_balances(expected) == "alice 975.00, bob 524.00, carol 250.00, dave 1.00"
     assert list(expected.differences(client)) == []
+
+
+def test_a_capture_counts_and_its_hold_does_not(client):
+    expected = ExpectedBalances.opened(client)
+    hold = client.hold("alice", "dave", 50_00)
+    expected.record(*client.get_transaction(hold.id).legs, client.capture(hold, 42_00))
+    assert (expected.balances["dave"], len(expected.acknowledged), list(expected.differences(client))) == (42_00, 1, [])
 
 
 def test_accounts_that_exist_are_taken_as_they_are(client):

@@ -4,19 +4,50 @@ Integers of other libraries, such as numpy, count as int. A UUID or a subclass o
 bool or a float is not an amount: the first is a mistake, and the second may have lost cents.
 """
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from enum import Enum
+from itertools import islice
 from math import isnan
 from operator import index
 from typing import Any, Final, TypeVar
 
+from bankd.core.days import month_days
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_time
-from bankd.types import AtLeast, LegKind, LogIndex, ReadMode
+from bankd.core.velocity import DIRECTIONS, PERIODS, UTC_OFFSETS_MINUTES, Limit, pack_limits
+from bankd.types import (
+    BALANCE_MAX,
+    EXPIRES_IN_MS_DEFAULT,
+    EXPIRES_IN_MS_MAX,
+    VELOCITY_LIMITS_MAX,
+    AtLeast,
+    LegKind,
+    LogIndex,
+    ReadMode,
+)
 
 T = TypeVar("T")
 
+_BOOLS: Final = ("bool", "bool_")  # numpy has a class of its own, which its older versions take for an index
 _NS_MAX: Final = 2**64 - 1
+_MONTH: Final = re.compile(r"([0-9]{4})-([0-9]{2})")
+_MILLISECOND: Final = timedelta(milliseconds=1)
+_EXPIRES_IN_MAX: Final = EXPIRES_IN_MS_MAX * _MILLISECOND
+EXPIRES_IN_DEFAULT: Final = EXPIRES_IN_MS_DEFAULT * _MILLISECOND
+
+
+class Never(Enum):
+    """The type of `NEVER`, the `expires_in` of a hold that does not expire."""
+
+    NEVER = "never"
+
+    def __repr__(self) -> str:
+        return self.name
+
+
+NEVER: Final = Never.NEVER
 
 
 def text(name: str, value: object) -> str:
@@ -36,7 +67,7 @@ def whole(name: str, value: object, unit: str = "") -> int:
     """Return an integer as a plain int. Raises TypeError."""
     if type(value) is int:
         return value
-    if hasattr(value, "__index__") and not isinstance(value, bool):
+    if hasattr(value, "__index__") and type(value).__name__ not in _BOOLS:
         return index(value)
     raise TypeError(f"{name} must be an int{unit}, not {type(value).__name__}")
 
@@ -48,7 +79,7 @@ def money(name: str, value: object) -> int:
 
 def flag(name: str, value: object) -> bool:
     """Return a switch. Raises TypeError for any other value, since a text such as "no" would be true."""
-    if type(value).__name__ not in ("bool", "bool_"):  # numpy has a class of its own
+    if type(value).__name__ not in _BOOLS:
         raise TypeError(f"{name} must be True or False, not {type(value).__name__}")
     return bool(value)
 
@@ -64,6 +95,45 @@ def day(name: str, value: object) -> str:
     return value.isoformat()
 
 
+def first_of_month(month: object) -> date:
+    """Return the first day of a month such as "2026-11", or of the month of a date. Raises TypeError or ValueError."""
+    if not isinstance(month, str | date):
+        raise TypeError(f'month must be a text such as "2026-11", or a date, not {type(month).__name__}')
+    written = month if isinstance(month, str) else day("month", month)[:7]
+    found = _MONTH.fullmatch(written)
+    if found is None or not 1 <= int(found[2]) <= 12 or not 1970 <= int(found[1]) < 2500:
+        raise ValueError(f"{written[:64]!r} is not a month: write it as 2026-11")
+    return date(int(found[1]), int(found[2]), 1)
+
+
+def last_day(period: object) -> str:
+    """Return a day as `day` does, or the last one of a month such as "2026-11". Raises TypeError or ValueError."""
+    if isinstance(period, str) and _MONTH.fullmatch(period):
+        first = first_of_month(period)
+        return first.replace(day=month_days(first.year, first.month)).isoformat()
+    if period is None or period == "":
+        raise ValueError('a period needs its last day, or a month such as "2026-11"')
+    return day("last_day", period)
+
+
+def time_zone(zone: object) -> tzinfo:
+    """Return a time zone, which may be given by its name. Raises TypeError or ValueError."""
+    if isinstance(zone, tzinfo):
+        return zone
+    if not isinstance(zone, str):
+        raise TypeError(f'timezone must be a tzinfo, or a name such as "Europe/Zurich", not {type(zone).__name__}')
+    if zone.upper() == "UTC":  # known also where no zones are installed
+        return UTC
+    from zoneinfo import ZoneInfo  # imported late, since it takes some milliseconds
+
+    try:
+        return ZoneInfo(zone)
+    except (ValueError, OSError, LookupError):
+        raise ValueError(
+            f"{zone[:64]!r} is not a time zone that this machine knows: write it as Europe/Zurich"
+        ) from None
+
+
 def packed_labels(labels: object, *, may_remove: bool = False) -> str:
     """Return labels as rows store them, or "" for None. With `may_remove`, a value may be None. Raises TypeError."""
     if labels is None:
@@ -76,6 +146,63 @@ def packed_labels(labels: object, *, may_remove: bool = False) -> str:
             for key, value in labels.items()
         }
     )
+
+
+def lifetime(expires_in: object) -> dict[str, Any]:
+    """Return the values that say when a hold expires. The default has none. Raises TypeError or ValueError."""
+    if expires_in is NEVER:
+        return {"never_expires": True}
+    if not isinstance(expires_in, timedelta):
+        kind = type(expires_in).__name__
+        raise TypeError(
+            f"expires_in must be a timedelta, or NEVER of bankd.client for a hold without an end, not {kind}"
+        )
+    if not timedelta(0) < expires_in <= _EXPIRES_IN_MAX:
+        raise ValueError(
+            f"expires_in must be more than 0 and at most {_EXPIRES_IN_MAX.days} days, not {expires_in} "
+            "(for a hold without an end, pass NEVER)"
+        )
+    lifetime_ms = -(-expires_in // _MILLISECOND)  # rounded up, so that no hold expires early
+    return {} if lifetime_ms == EXPIRES_IN_MS_DEFAULT else {"expires_in_ms": lifetime_ms}
+
+
+def packed_limits(velocity: object) -> str:
+    """Return velocity limits as rows store them, or "" for None. Raises TypeError or ValueError."""
+    if velocity is None:
+        return ""
+    if isinstance(velocity, str | Mapping) or not isinstance(velocity, Iterable):
+        kind = type(velocity).__name__
+        raise TypeError(f'velocity must be a list such as [Limit("out", "day", amount=100_00)], not {kind}')
+    limits = list(map(_limit, islice(velocity, VELOCITY_LIMITS_MAX + 1)))
+    if len(limits) > VELOCITY_LIMITS_MAX:
+        raise ValueError(f"an account has at most {VELOCITY_LIMITS_MAX} velocity limits")
+    if len({(limit.direction, limit.period) for limit in limits}) < len(limits):
+        raise ValueError("two limits have the same direction and period (one Limit can have an amount and a count)")
+    return pack_limits(limits)
+
+
+def _limit(given: object) -> Limit:
+    if not isinstance(given, Limit):
+        raise TypeError(f"each item of velocity must be a Limit, not {type(given).__name__}")
+    direction = one_of("the direction of a limit", given.direction, DIRECTIONS)
+    period = one_of("the period of a limit", given.period, PERIODS)
+    amount = None if given.amount is None else money("the amount of a limit", given.amount)
+    count = None if given.count is None else whole("the count of a limit", given.count)
+    if amount is count is None:
+        raise ValueError("a limit needs an amount, a count or both (to remove all limits, pass velocity=[])")
+    for name, figure in (("amount", amount), ("count", count)):
+        if figure is not None and not 0 <= figure <= BALANCE_MAX:
+            raise ValueError(f"the {name} of a limit must be 0 to {BALANCE_MAX}")
+    if (offset := whole("utc_offset_minutes", given.utc_offset_minutes)) not in UTC_OFFSETS_MINUTES:
+        raise ValueError(f"utc_offset_minutes must be {UTC_OFFSETS_MINUTES[0]} to {UTC_OFFSETS_MINUTES[-1]}")
+    return Limit(direction, period, amount, count, offset)
+
+
+def one_of(name: str, value: object, choices: Sequence[str]) -> str:
+    """Return a text that is one of `choices`. Raises TypeError or ValueError."""
+    if (chosen := text(name, value)) not in choices:
+        raise ValueError(f"{name} must be one of {', '.join(choices)}, not {chosen[:64]!r}")
+    return chosen
 
 
 def notes(memo: object, reference: object, value_date: object, labels: str = "") -> dict[str, Any]:

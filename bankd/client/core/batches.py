@@ -6,7 +6,7 @@ request fails only if it gets no such answer.
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
+from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self, TypeVar
 
 import attrs
 
@@ -17,7 +17,18 @@ from bankd.wire.methods import Method
 
 T = TypeVar("T")
 
-BATCHES_AHEAD_MAX: Final = 8  # requests of one `transfer_many` or `submit_many` in progress
+BATCHES_AHEAD_MAX: Final = 8  # requests in progress of one call, such as `transfer_many`
+
+
+class Pace(NamedTuple):
+    """How `send_batches` sends the requests of one call."""
+
+    ahead_max: int = BATCHES_AHEAD_MAX
+    written_together: int = 1  # requests; for small ones, a write to the socket costs more than to make them
+    stops_at_failure: bool = False  # once a request has failed as a whole, no further one starts
+
+
+USUAL_PACE: Final = Pace()
 
 
 class Batch(Protocol[T]):
@@ -27,7 +38,7 @@ class Batch(Protocol[T]):
         """Return why it cannot be sent, or None."""
 
     def call(self) -> Call[list[T]]:
-        """Return the call for this batch. Its result is a list with one result for each write."""
+        """Return the call for this batch. Its result is a list, usually with one result for each write."""
 
     def failed(self, error: BankError) -> list[T]:
         """Return the results of writes that all failed with `error`. Each OutcomeUnknown names its own write's id."""
@@ -86,26 +97,31 @@ class Sender(Protocol):
     def cancel(self, pendings: Iterable[Pending[T]]) -> None: ...
 
 
-async def send_batches(sender: Sender, batches: Iterable[Batch[T]], limits_s: Iterator[float]) -> list[T]:
-    """Send batches, BATCHES_AHEAD_MAX of them at a time, and return the results of their writes in order.
+async def send_batches(sender: Sender, batches: Iterable[Batch[T]], limits_s: Iterator[float], pace: Pace) -> list[T]:
+    """Send batches, several at a time, and return the results of their writes in order.
 
-    Each batch takes its timeout from `limits_s`. The timeout starts when the batch is drawn from `batches`.
+    Each batch takes its timeout from `limits_s`. The timeout starts when the batch is drawn from `batches`. Batches
+    that are not started, because another one has failed, have no results.
     """
     results: list[T] = []
     under_way: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
 
-    async def finish_first() -> None:
+    async def finish_first() -> bool:
+        """Wait for the oldest batch, and return whether further ones may start."""
         batch, pending = under_way[0]
-        await sender.wait(pending)
+        if not pending.done:
+            await sender.wait(pending)
         results.extend(pending.take() if pending.error is None else batch.failed(pending.error))
         under_way.popleft()
+        return pending.error is None or not pace.stops_at_failure
 
     try:
-        for batch in batches:
+        for count, batch in enumerate(batches, 1):
             under_way.append((batch, sender.submit(batch.call(), next(limits_s))))
-            sender.flush()
-            if len(under_way) == BATCHES_AHEAD_MAX:
-                await finish_first()
+            if count % pace.written_together == 0:
+                sender.flush()
+            if len(under_way) == pace.ahead_max and not await finish_first():
+                break
         while under_way:
             await finish_first()
     except BaseException:

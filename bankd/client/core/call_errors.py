@@ -11,6 +11,8 @@ from os import strerror
 from socket import gaierror
 from typing import Final
 
+import attrs
+
 from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
 from bankd.wire.hello import PROGRAM_TOO_OLD
@@ -18,6 +20,8 @@ from bankd.wire.refusal_codec import to_error
 
 # These are answers of the ledger, or refusals of the request's content. They hold whatever earlier tries did.
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
+
+NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
 
 _ASK_AGAIN: Final = "outcome unknown, ask for its status with the same id"
 _WINSOCK_ERROR_MIN: Final = 10_000
@@ -67,6 +71,13 @@ def outcome_unknown(idempotency_key: str, why: str) -> OutcomeUnknown:
 def own_error(error: BankError, idempotency_key: str) -> BankError:
     """Return the error of one write of a batch that failed with `error`. An OutcomeUnknown names this write's id."""
     return outcome_unknown(idempotency_key, error.refusal.message) if isinstance(error, OutcomeUnknown) else error
+
+
+def in_row(error: BankError, row: int) -> BankError:
+    """Return the error with this row number, in place of the one that it may have."""
+    message = error.refusal.message.removeprefix(f"row {error.metadata.get('row')}: ")
+    metadata = {**error.metadata, "row": str(row)}
+    return to_error(attrs.evolve(error.refusal, message=f"row {row}: {message}", metadata=metadata))
 
 
 def final_error(refusal: Refusal) -> ErrorFor:

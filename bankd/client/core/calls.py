@@ -5,6 +5,7 @@ before it costs a round trip.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import date
 from functools import partial
 from itertools import islice, repeat
 from typing import Final
@@ -12,10 +13,12 @@ from typing import Final
 import attrs
 
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
-from bankd.client.core.pending import Call
-from bankd.client.core.records import account_of, transaction_of, transfer_of
+from bankd.client.core.pending import Call, T
+from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.refusals import nothing_to_reverse
-from bankd.client.core.transfers import TransferBatch, TransferRow, columns_of
+from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
+from bankd.client.hold_results import Hold, HoldsPage
+from bankd.client.result_parts import EXPONENT, fast_maker
 from bankd.client.results import (
     Account,
     AccountsPage,
@@ -25,55 +28,41 @@ from bankd.client.results import (
     Transfer,
     TransferRequest,
     TransfersPage,
-    fast_maker,
 )
-from bankd.client.transaction_results import BalanceSum, Sums, Transaction
+from bankd.client.transaction_results import BalanceSum, ClosedPeriod, Sums, Transaction
 from bankd.core.columns import OPTIONAL, STORED, Kind, needed_version
-from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, SubmitTransfers
-from bankd.core.ledger.queries import ListTransfers
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, available
+from bankd.core.ledger.queries import ListTransfers, Moment
 from bankd.core.ledger.validation import (
     validate_account_id,
     validate_create_account,
-    validate_transfers,
     validate_tx_id,
     validate_value,
 )
+from bankd.core.versions import TRANSACTIONS_SINCE, known_kinds, version_of_kinds
 from bankd.errors import BankError, Code, InvalidReversal, Refusal
-from bankd.status import (
-    ClusterVersion,
-    DigestReport,
-    LeadershipMoved,
-    MembershipReport,
-    MeshStatus,
-    Newcomer,
-    NodeStatus,
-    SnapshotPart,
-    SnapshotTaken,
-)
 from bankd.types import (
-    BATCH_TRANSFERS_MAX,
     LINEARIZABLE,
+    NO_FLOOR,
     REVERSALS_MAX,
     AccountId,
     Currency,
-    LogIndex,
-    NodeId,
+    LegKind,
     ReadMode,
     TransferStatus,
     TxId,
 )
 from bankd.wire import client_codec as codec
-from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
-from bankd.wire.hello import NO_FEATURES, PROGRAM_TOO_OLD, Feature
+from bankd.wire.hello import COLUMN_FEATURES, NO_FEATURES, PROGRAM_TOO_OLD, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
-from bankd.wire.snapshot_codec import snapshot_not_found
 
 PAGE_ACCOUNTS_MAX: Final = 1000
 
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
 _TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
+_NOW: Final = Moment()
 _new_balance: Final = fast_maker(Balance)
 
 
@@ -119,15 +108,26 @@ def get_balance(account: str, mode: ReadMode) -> Call[Balance]:
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
     if (latest := decode_latest_balance(body)) is not None:
-        return _new_balance(account, *latest, 0, mode)
-    balance, index, age_ms, currency = codec.decode_get_balance(body)
-    return _new_balance(account, balance, index, age_ms, mode, False, currency.code, currency.exponent)
+        balance, at = latest
+        return _new_balance(account, balance, at, 0, mode, False, "", EXPONENT, 0, 0, balance)
+    balance, index, age_ms, found = codec.decode_get_balance(body)
+    free = None if found.floor == NO_FLOOR else available(balance, found.held, found.floor)
+    currency = (found.currency.code, found.currency.exponent)
+    return _new_balance(account, balance, index, age_ms, mode, False, *currency, found.held, found.incoming, free)
 
 
 def list_accounts(
-    after: str, limit: int, system: bool, mode: ReadMode, at_index: int = 0, prefix: str = "", labels: object = None
+    after: str,
+    limit: int,
+    system: bool,
+    mode: ReadMode,
+    at: Moment = _NOW,
+    prefix: str = "",
+    labels: object = None,
+    *,
+    balances_only: bool = False,
 ) -> Call[AccountsPage]:
-    """Build the call. An older node ignores `at_index`, so its page is accepted only if it has exactly that index."""
+    """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
     after, limit = text("after", after), whole("limit", limit)
     _raise_if(validate_account_id(after, system_allowed=True) if after else None)
     _raise_if(_judge_limit(limit))
@@ -135,24 +135,32 @@ def list_accounts(
 
     def decode(body: bytes) -> AccountsPage:
         page, index, age_ms = codec.decode_list_accounts(body)
-        if at_index and index != at_index:
-            message = f"the node runs an older program, which cannot list the accounts as of index {at_index}"
+        if at.index and not at.time_ns and index != at.index:
+            message = f"the node runs an older program, which cannot list the accounts as of index {at.index}"
             raise to_error(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"index": str(index)}))
+        next_after = page.next_after or (page.records[-1].account if page.more and page.records else "")
+        if balances_only or at.time_ns:
+            accounts = tuple([past_account_of(record, index, page.provisional) for record in page.records])
+            return AccountsPage(accounts, page.more, index, age_ms, next_after, 0, page.provisional)
         accounts = tuple(account_of(record, index) for record in page.records)
-        next_after = page.next_after or (accounts[-1].account if page.more and accounts else "")
-        return AccountsPage(accounts, page.more, index, age_ms, next_after)
+        return AccountsPage(accounts, page.more, index, age_ms, next_after, page.holds_index)
 
-    body = codec.encode_list_accounts(after, limit, system, mode, at_index, prefix, packed)
-    return Call(Method.LIST_ACCOUNTS, body, decode, features=_transactions_if(prefix or packed))
+    body = codec.encode_list_accounts(after, limit, system, mode, at.index, prefix, packed, at.time_ns)
+    features = Feature.REPORTS if at.time_ns else _transactions_if(prefix or packed)
+    return Call(Method.LIST_ACCOUNTS, body, decode, features=features)
 
 
-def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode) -> Call[Sums]:
+def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> Call[Sums]:
+    is_past = at != _NOW
+
     def decode(body: bytes) -> Sums:
         found = codec.decode_sum_balances(body)
-        return Sums(tuple([BalanceSum(one.currency, one.balance, one.accounts) for one in found.sums]), found.index)
+        sums = [BalanceSum(*attrs.astuple(one, recurse=False)) for one in found.sums]
+        known = [attrs.evolve(one, held=None, incoming=None) for one in sums] if is_past else sums
+        return Sums(tuple(known), found.index, found.provisional)
 
-    body = codec.encode_sum_balances(*_account_conditions(prefix, labels), system, mode)
-    return Call(Method.SUM_BALANCES, body, decode, features=Feature.TRANSACTIONS)
+    body = codec.encode_sum_balances(*_account_conditions(prefix, labels), system, mode, at.index, at.time_ns)
+    return Call(Method.SUM_BALANCES, body, decode, features=Feature.REPORTS if is_past else Feature.TRANSACTIONS)
 
 
 def _account_conditions(prefix: str, labels: object) -> tuple[str, str]:
@@ -174,6 +182,26 @@ def list_currencies(mode: ReadMode) -> Call[tuple[Currency, ...]]:
     return Call(Method.LIST_CURRENCIES, codec.encode_list_currencies(mode), decode, features=Feature.TRANSACTIONS)
 
 
+def list_closed_periods(mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
+    def decode(body: bytes) -> tuple[ClosedPeriod, ...]:
+        closings = codec.decode_list_closed_periods(body)
+        return tuple([ClosedPeriod(date.fromisoformat(one.last_day), one.index, one.time_ns) for one in closings])
+
+    return Call(Method.LIST_CLOSED_PERIODS, codec.encode_list_closed_periods(mode), decode, features=Feature.PERIODS)
+
+
+def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
+    """Return the same call for any node. One that is too old has no closed periods, and is asked for the account."""
+    asked = list_closed_periods(mode)
+    older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
+
+    def for_node(features: int) -> Call[tuple[ClosedPeriod, ...]]:
+        call = asked if features & Feature.PERIODS else older
+        return call._replace(features=Feature.HISTORY, for_node=for_node)
+
+    return for_node(Feature.PERIODS)
+
+
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
     """Build the call. `conditions` holds the caller's unchecked values, but for times, dates and kinds."""
     account = None if conditions.account is None else AccountId(text("account", conditions.account))
@@ -185,9 +213,11 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         text=text("text", conditions.text),
         limit=whole("limit", conditions.limit),
         reference=text("reference", conditions.reference),
+        caller=text("caller", conditions.caller),
     )
     values = [
         ("reference", query.reference),
+        ("caller", query.caller),
         ("value_date", query.value_date_min),
         ("value_date", query.value_date_max),
     ]
@@ -202,10 +232,12 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         return TransfersPage(tuple(found), token, index, age_ms, page.balance)
 
-    body = codec.encode_list_transfers(query, text("page_token", page_token), mode)
-    return Call(
-        Method.LIST_TRANSFERS, body, decode, features=Feature.HISTORY | _transactions_if(query.kinds or refusals)
-    )
+    def call_for(kinds: tuple[LegKind, ...]) -> Call[TransfersPage]:
+        body = codec.encode_list_transfers(attrs.evolve(query, kinds=kinds), text("page_token", page_token), mode)
+        features = Feature.HISTORY | _transactions_if(kinds or refusals) | (Feature.REPORTS if query.caller else 0)
+        return Call(Method.LIST_TRANSFERS, body, decode, features=features)
+
+    return _with_kinds(call_for, query.kinds)
 
 
 def list_changes(
@@ -223,11 +255,27 @@ def list_changes(
         changes, reached, more, index, age_ms = codec.decode_list_changes(body)
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms)
 
-    kinds = row_kinds(kinds)
-    body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
-    return Call(
-        Method.LIST_CHANGES, body, decode, features=Feature.HISTORY | _transactions_if(kinds), traced=not wait_s
-    )
+    def call_for(kinds: tuple[LegKind, ...]) -> Call[ChangesPage]:
+        body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
+        features = Feature.HISTORY | _transactions_if(kinds)
+        return Call(Method.LIST_CHANGES, body, decode, features=features, traced=not wait_s)
+
+    return _with_kinds(call_for, row_kinds(kinds))
+
+
+def _with_kinds(call_for: Callable[[tuple[LegKind, ...]], Call[T]], kinds: tuple[LegKind, ...]) -> Call[T]:
+    """Return the call for these kinds of rows. A node that is too old for some is asked only for the others."""
+    call = call_for(kinds)
+    if version_of_kinds(kinds) == TRANSACTIONS_SINCE:
+        return call
+    oldest = min([version_of_kinds([kind]) for kind in kinds])
+    needed = call.features | (COLUMN_FEATURES[oldest] if oldest > TRANSACTIONS_SINCE else NO_FEATURES)
+
+    def for_node(features: int) -> Call[T]:
+        version = max([oldest, *[since for since, feature in COLUMN_FEATURES.items() if features & feature]])
+        return call_for(known_kinds(kinds, version))._replace(features=needed, for_node=for_node)
+
+    return call._replace(features=needed, for_node=for_node)
 
 
 def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
@@ -250,6 +298,32 @@ def get_transaction(tx_id: str, mode: ReadMode) -> Call[Transaction]:
 
     body = codec.encode_get_transaction(tx_id, mode)
     return Call(Method.GET_TRANSACTION, body, decode, features=Feature.TRANSACTIONS)
+
+
+def get_hold(hold_id: str, mode: ReadMode) -> Call[Hold]:
+    hold_id = text("the id of a hold", hold_id)
+    if not hold_id:  # the words for a missing id of a transfer would ask for a `tx_id`
+        raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
+    _raise_if(validate_tx_id(hold_id))
+
+    def decode(body: bytes) -> Hold:
+        found, index, _age_ms = codec.decode_get_hold(body)
+        return hold_of(found.record, index, found.rows)
+
+    return Call(Method.GET_HOLD, codec.encode_get_hold(hold_id, mode), decode, features=Feature.HOLDS)
+
+
+def list_holds(account: str | None, after: str, limit: int, mode: ReadMode) -> Call[HoldsPage]:
+    account = None if account is None else text("account", account)
+    after, limit = text("after", after), whole("limit", limit)
+    _raise_if(_judge_limit(limit, "holds") or validate_value(STORED["hold"], after))
+    _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
+
+    def decode(body: bytes) -> HoldsPage:
+        page, index, age_ms = codec.decode_list_holds(body)
+        return HoldsPage(tuple([hold_of(record, index) for record in page.records]), page.next_after, index, age_ms)
+
+    return Call(Method.LIST_HOLDS, codec.encode_list_holds(account, after, limit, mode), decode, features=Feature.HOLDS)
 
 
 def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: object) -> TransferRow:
@@ -291,10 +365,7 @@ def batches(
     transfers: Iterable[TransferRequest], batch_size: int, make_ids: Callable[[int], list[str]]
 ) -> Iterable[TransferBatch]:
     """Cut transfers into validated batches. A sequence is validated at once, and an iterator batch by batch."""
-    batch_size = whole("batch_size", batch_size)
-    if not 1 <= batch_size <= BATCH_TRANSFERS_MAX:
-        raise ValueError(f"batch_size must be 1 to {BATCH_TRANSFERS_MAX}, not {batch_size}")
-    made = _batches(iter(transfers), batch_size, make_ids)
+    made = _batches(iter(transfers), check_batch_size(batch_size), make_ids)
     return list(made) if isinstance(transfers, Sequence) else made
 
 
@@ -304,8 +375,9 @@ def _batches(
     first_row = 0
     while rows := list(islice(transfers, batch_size)):
         _check_kind(rows, first_row)
-        fresh_ids = iter(make_ids(sum([row.tx_id is None for row in rows])))
-        tx_ids = [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
+        made = make_ids(sum([row.tx_id is None for row in rows]))
+        has_made_ids, fresh_ids = len(made) == len(rows), iter(made)
+        tx_ids = made if has_made_ids else [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
         columns = columns_of(
             column(str, text, "tx_id", tx_ids, first_row),
             column(str, text, "source", [row.source for row in rows], first_row),
@@ -318,21 +390,9 @@ def _batches(
             if (values := list(map(getattr, rows, repeat(name), repeat(empty)))).count(empty) < len(rows)
         }
         columns = attrs.evolve(columns, optional={name: values for name, values in optional.items() if any(values)})
-        _raise_if(validate_transfers(columns, first_row=first_row) or _judge_size(columns))
+        _raise_if(judge_batch(columns, first_row, has_made_ids=has_made_ids))
         yield TransferBatch(columns)
         first_row += len(rows)
-
-
-def _judge_size(columns: SubmitTransfers) -> Refusal | None:
-    """Refuse a batch that is too large for a request. Only optional values can make a valid batch that large."""
-    size = len(codec.encode_submit_transfers(*columns.columns)) if columns.optional else 0
-    if size <= REQUEST_BYTES_MAX:
-        return None
-    message = (
-        f"a request has at most {REQUEST_BYTES_MAX} bytes, and {len(columns)} transfers with these texts take {size}: "
-        "use a smaller batch_size"
-    )
-    return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
 def _check_kind(rows: list[TransferRequest], first_row: int) -> None:
@@ -345,55 +405,6 @@ def _check_kind(rows: list[TransferRequest], first_row: int) -> None:
     for row, request in enumerate(rows, first_row):
         if not hasattr(request, "tx_id"):
             raise TypeError(f"row {row} must be a TransferRequest, not {type(request).__name__}")
-
-
-def node_status() -> Call[NodeStatus]:
-    return Call(Method.GET_NODE_STATUS, codec.encode_node_status(), codec.decode_node_status)
-
-
-def members() -> Call[MeshStatus]:
-    return Call(Method.GET_MEMBERS, codec.encode_members(), codec.decode_members)
-
-
-def digest(index: int) -> Call[DigestReport]:
-    return Call(Method.GET_DIGEST, codec.encode_digest(LogIndex(index)), codec.decode_digest)
-
-
-def transfer_leader(target: str | None) -> Call[LeadershipMoved]:
-    """Build the call. It is never sent twice, since a second one could move a leadership that had just arrived."""
-    body = codec.encode_transfer_leadership(NodeId(target) if target else None)
-    return Call(Method.TRANSFER_LEADERSHIP, body, codec.decode_transfer_leadership, write=True, resend=False)
-
-
-def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> Call[MembershipReport]:
-    """Build the call. It does not count as a write, because a second call continues what the first one began."""
-    body = codec.encode_change(add, remove, is_dry=is_dry)
-    return Call(Method.CHANGE_MEMBERS, body, codec.decode_membership_report)
-
-
-def upgrade() -> Call[ClusterVersion]:
-    """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
-    return Call(Method.UPGRADE_CLUSTER, codec.encode_upgrade(), codec.decode_cluster_version, features=Feature.UPGRADE)
-
-
-def trigger_snapshot(at_least: int) -> Call[SnapshotTaken]:
-    """Build the call. It does not count as a write, because a second call gets the snapshot of the first."""
-    index = LogIndex(at_least)
-    decode = partial(codec.decode_snapshot_taken, at_least=index)
-    return Call(Method.TRIGGER_SNAPSHOT, codec.encode_snapshot_trigger(index), decode)
-
-
-def read_snapshot(snapshot: SnapshotTaken, offset: int) -> Call[SnapshotPart]:
-    """Build the call for a part of exactly this file. Another snapshot of the same index counts as not found."""
-
-    def decode(body: bytes) -> SnapshotPart:
-        part = codec.decode_snapshot_part(body, snapshot.index, snapshot.term, offset)
-        if (part.content_id, part.size_bytes) != (snapshot.content_id, snapshot.size_bytes):
-            raise to_error(snapshot_not_found(snapshot.index, snapshot.term))
-        return part
-
-    body = codec.encode_snapshot_read(snapshot.index, snapshot.term, offset)
-    return Call(Method.READ_SNAPSHOT, body, decode)
 
 
 def _change(change: codec.ReadChange) -> Change:
@@ -414,7 +425,7 @@ def past_balance(account: str, page: TransfersPage, index: int | None, mode: Rea
     if page.balance is None:
         message = f"account {account!r} did not exist then"
         raise to_error(Refusal(Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message, metadata={"account": account}))
-    return Balance(account, page.balance, page.index, page.age_ms, mode)
+    return Balance(account, page.balance, page.index, page.age_ms, mode, held=None, incoming=None)
 
 
 def not_opened(account: str, created: AccountCreated) -> Refusal:

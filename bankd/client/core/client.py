@@ -235,6 +235,11 @@ class ClientCore:
         self._connection_lost(connection, connection_error(connection.address, why), now)
         self._admit_waiting(now)
 
+    def turned_away(self, connection: Connection, refusal: Refusal, now: float) -> None:
+        """Record that the connection could not be made, for a reason that its calls report in the same words."""
+        self._connection_lost(connection, refusal, now)
+        self._admit_waiting(now)
+
     def handle_timers(self, now: float) -> None:
         """Handle the deadlines, silent nodes, retries and new connections that are due, and set `wake_at`."""
         self._expire(now)
@@ -326,9 +331,12 @@ class ClientCore:
             self._enqueue(request, now, delay_s=0.0)
 
     def _send(self, connection: Connection, request: Request, now: float) -> None:
-        if request.call.features and request.call.features & ~connection.features:
-            self._pass_over(connection, request, now)
-            return
+        if request.call.features:
+            if request.call.for_node is not None:
+                request.call = request.call.for_node(connection.features)
+            if request.call.features & ~connection.features:
+                self._pass_over(connection, request, now)
+                return
         if not connection.calls:  # its silence counts from now on
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
         connection.send(request, self.next_call_id(), now)

@@ -1,12 +1,13 @@
 """Cut a dry run into requests, and carry from one to the next what its writes have changed (K37).
 
-A node remembers nothing between two requests. So each request asks it to return the accounts and rows that later ones
-name, and brings those along that earlier ones have returned. Each also names the log index of the one before, so that
-all begin with the same state, whichever node answers.
+A node remembers nothing between two requests. So each request asks it to return the accounts, holds and rows that later
+ones name, and brings those along that earlier ones have returned. Each also names the log index of the one before, so
+that all begin with the same state, whichever node answers.
 """
 
 from collections.abc import Iterator, Sequence
-from functools import partial
+from functools import partial, reduce
+from operator import or_
 from typing import Any, NamedTuple
 
 from bankd.client.core.pending import Call
@@ -45,7 +46,8 @@ class DryRunRequests:
             carried = {key: self._carried.pop(key) for key in named}
             calls = [(step.call.method, step.call.body) for step in steps]
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
-            yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=Feature.TRANSACTIONS)
+            features = reduce(or_, [step.call.features for step in steps], Feature.TRANSACTIONS)
+            yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=features)
 
     def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:
         """Take over an answer, and return its index. Raises ProtocolError, and then nothing has changed."""

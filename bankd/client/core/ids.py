@@ -3,11 +3,17 @@
 An id stands for one intended write, so it is made once and kept over every retry. It begins with the time, which keeps
 the ids of one moment together. Within a millisecond a counter goes up (RFC 9562, 6.2, method 2), which also makes an id
 cheap. The counter starts at a random value in every millisecond, and in every forked child.
+
+A client's `id_prefix` stands before each id, for a caller whose token allows only such ids.
 """
 
 from collections.abc import Callable
 from os import getpid
 from typing import Final
+
+from bankd.client.core.arguments import text
+from bankd.core.ledger.validation import ids_well_formed
+from bankd.types import ID_PREFIX_BYTES_MAX
 
 NS_PER_MS: Final = 1_000_000
 _MS_BYTES: Final = 6
@@ -15,6 +21,16 @@ _START_BYTES: Final = 9  # random: 24 bits before the counter, 46 for its first 
 # The first random digit is split between the variant's digit (10xx in binary) and the counter's first digit. The top
 # two bits of the counter start at 0, so it cannot overflow within a millisecond.
 _SPLIT: Final = {f"{digit:x}": ("89ab"[digit >> 2], "0123"[digit & 3]) for digit in range(16)}
+_LAST_DIGITS: Final = bytes(range(256)).hex(" ").split()  # "00" to "ff"
+
+
+def check_id_prefix(id_prefix: str) -> str:
+    """Return the prefix as a plain str. Raises TypeError or ValueError."""
+    id_prefix = text("id_prefix", id_prefix)
+    if id_prefix and not (ids_well_formed((id_prefix,)) and len(id_prefix.encode()) <= ID_PREFIX_BYTES_MAX):
+        shape = f"at most {ID_PREFIX_BYTES_MAX} bytes of UTF-8 without control characters"
+        raise ValueError(f"the id prefix {id_prefix[: 2 * ID_PREFIX_BYTES_MAX]!r} must be {shape}")
+    return id_prefix
 
 
 class IdSource:
@@ -23,7 +39,8 @@ class IdSource:
     `random_bytes(n)` returns n unpredictable bytes, and `clock_ns()` returns the nanoseconds since 1970 UTC.
     """
 
-    def __init__(self, random_bytes: Callable[[int], bytes], clock_ns: Callable[[], int]) -> None:
+    def __init__(self, random_bytes: Callable[[int], bytes], clock_ns: Callable[[], int], id_prefix: str = "") -> None:
+        self._id_prefix = id_prefix
         self._random_bytes = random_bytes
         self._clock_ns = clock_ns
         self._process = getpid()
@@ -46,14 +63,19 @@ class IdSource:
             self._begin(ms)
         made, self._made = self._made, self._made + count
         prefix, first = self._prefix, int(self._start, 16) + made + 1
-        return [f"{prefix}{counter:012x}" for counter in range(first, first + count)]
+        ids: list[str] = []
+        while len(ids) < count:  # to format each number would take five times as long
+            high, low = divmod(first + len(ids), len(_LAST_DIGITS))
+            head = f"{prefix}{high:010x}"
+            ids += [head + last for last in _LAST_DIGITS[low : low + count - len(ids)]]
+        return ids
 
     def _begin(self, ms: int) -> str:
         """Start a new millisecond, and return its first id."""
         process, ms = getpid(), max(ms, self._ms + 1)
         digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_START_BYTES)).hex()
         variant, top = _SPLIT[digits[12]]
-        prefix = f"{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
+        prefix = f"{self._id_prefix}{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
         start = f"{top}{digits[19:]}"
         # A signal handler may make ids, too. Python runs no handler between the assignments of one statement.
         self._process, self._ms, self._prefix, self._start, self._made = process, ms, prefix, start, 0

@@ -37,6 +37,7 @@ class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is chea
       features: what a node must announce to be sent this call.
       traced: false for calls that a program repeats forever by itself, since each would be a trace of its own.
       decode_again: replaces `decode` if an earlier try may have taken effect.
+      for_node: returns the call to send in its place to a node with these features. Both must have `features`.
     """
 
     method: Method
@@ -48,6 +49,7 @@ class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is chea
     features: Feature = NO_FEATURES
     traced: bool = True
     decode_again: Callable[[bytes], T] | None = None
+    for_node: "Callable[[int], Call[T]] | None" = None
 
 
 @attrs.define(eq=False)

@@ -5,18 +5,24 @@ from datetime import date
 from typing import Any, Final
 
 from bankd.client.core.refusals import recorded_error
-from bankd.client.results import NO_FIELDS, Account, Fields, Transfer, fast_maker, new_transfer
+from bankd.client.hold_results import Hold, new_hold
+from bankd.client.result_parts import NO_FIELDS, Fields, fast_maker
+from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
 from bankd.core.labels import unpack_labels
-from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord, expiry_ns
+from bankd.core.velocity import unpack_limits, unpack_use
 from bankd.errors import ProtocolError
 from bankd.types import AccountState, LegKind, Reason
 
 # The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
-_AS_THEY_ARE: Final = frozenset({"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked"})
-_FLAGS: Final = frozenset({"up_to", "sweep", "force"})
+_AS_THEY_ARE: Final = frozenset(
+    {"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked", "hold", "held", "released"}
+)
+_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
+_UNKNOWN: Final = (None,) * 8  # the fields of an `Account` from `floor` to `velocity`
 _new_account: Final = fast_maker(Account)
 
 
@@ -38,9 +44,9 @@ def fields_of(values: Values) -> dict[str, Any]:
                 fields[name] = value
             elif name in _FLAGS:
                 fields[name] = bool(value)
-            elif name in _BOUNDS or name == "exponent":
+            elif name in _BOUNDS or name in ("exponent", "expires_in_ms"):
                 settings[name] = value
-            elif name in ("exist_ok", "is_default"):
+            elif name in ("exist_ok", "is_default", "never_expires"):
                 settings[name] = bool(value)
             elif name == "kind":
                 fields[name] = LegKind(value)
@@ -52,6 +58,12 @@ def fields_of(values: Values) -> dict[str, Any]:
                 settings[name] = AccountState(value)
             elif name == "value_date":
                 fields[name] = date.fromisoformat(value)
+            elif name == "last_day":
+                settings[name] = date.fromisoformat(value)
+            elif name == "velocity":
+                settings[name] = unpack_limits(value)
+            elif name == "exceeded":
+                fields[name] = unpack_use(value)
     except ValueError as error:
         raise ProtocolError(f"a row has a value that this program does not know: {error}") from None
     if settings:
@@ -59,9 +71,20 @@ def fields_of(values: Values) -> dict[str, Any]:
     return fields
 
 
+def past_account_of(record: AccountRecord, index: int, provisional: bool) -> Account:
+    """Return an account of a past moment, whose settings and holds are not known."""
+    opened = (record.initial_balance, record.created_index, record.created_ns)
+    currency = (record.currency.code, record.currency.exponent)
+    return _new_account(record.account, record.balance, *opened, index, False, *currency, *_UNKNOWN, provisional)
+
+
 def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     """Return the result for a row of any kind. `balance` is that of the account whose history it is in."""
     fields = fields_of(record.optional) if record.optional else {}
+    if "held" in fields:
+        fields.setdefault("released", 0)
+        if "hold" not in fields:  # it is the hold itself
+            fields["expires_ns"] = expiry_ns(record.time_ns, record.optional) or None
     if record.currency.code:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
     if record.reversed or record.reversals or record.missing:
@@ -81,9 +104,8 @@ def transaction_of(records: Sequence[TransferRecord]) -> Transaction:
     """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
     rows = list(map(transfer_of, records))
     first, legs = rows[0], tuple(rows[1:] or rows)
-    causes = [number for number, leg in enumerate(legs, 1) if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
-    number = causes[0] if causes else 0
-    decisive = legs[number - 1] if number else first
+    causes = [leg for leg in legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
+    decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
     notes = (first.memo, first.reference, first.value_date, first.labels, first.caller)
     return new_transaction(
         first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, *notes
@@ -107,4 +129,15 @@ def account_of(record: AccountRecord, index: int) -> Account:
     opened = (record.account, record.balance, record.initial_balance, record.created_index, record.created_ns)
     currency = record.currency
     settings = (record.floor, record.ceiling, record.state, labels_of(record.labels), record.updated_index)
-    return _new_account(*opened, index, False, currency.code, currency.exponent, *settings)
+    holds = (record.held, record.incoming, record.velocity)
+    return _new_account(*opened, index, False, currency.code, currency.exponent, *settings, *holds)
+
+
+def hold_of(record: HoldRecord, index: int, rows: Sequence[TransferRecord] = ()) -> Hold:
+    figures = (record.amount, record.held, record.captured, record.released, record.expired)
+    return new_hold(
+        *(record.hold_id, record.source, record.target, record.state, *figures, record.created_ns),
+        *(record.expires_ns or None, record.currency.code, record.currency.exponent, record.caller),
+        index=index,
+        rows=tuple(map(transfer_of, rows)),
+    )

@@ -8,11 +8,28 @@ from collections.abc import Sequence
 from typing import Final
 
 from bankd.client.results import Transfer, rfc3339
+from bankd.core.velocity import LimitUse
 from bankd.errors import BankError, Code, Refusal
-from bankd.types import CURRENCIES_MAX, LABELS_BYTES_MAX, LABELS_MAX, REVERSALS_MAX, LegKind, Reason
+from bankd.types import (
+    CALLER_HOLDS_FEW,
+    CURRENCIES_MAX,
+    HOLD_PARTS_MAX,
+    HOLDS_MAX,
+    HOLDS_RESERVED,
+    LABELS_BYTES_MAX,
+    LABELS_MAX,
+    REVERSALS_MAX,
+    LegKind,
+    Reason,
+)
 from bankd.wire.refusal_codec import to_error
 
-_WITH_NEEDED: Final = (Reason.INSUFFICIENT_FUNDS, Reason.INVALID_REVERSAL, Reason.CEILING_EXCEEDED)
+_WITH_NEEDED: Final = (
+    Reason.INSUFFICIENT_FUNDS,
+    Reason.INVALID_REVERSAL,
+    Reason.CEILING_EXCEEDED,
+    Reason.HOLD_EXCEEDED,
+)
 
 
 def recorded_error(row: Transfer, reason: Reason) -> BankError:
@@ -20,12 +37,16 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
     ids = _ids(row)
     if row.reverses:
         ids["reverses"] = row.reverses
+    if row.hold:
+        ids["hold"] = row.hold
+    if row.exceeded is not None:
+        ids |= _limit_metadata(row, row.exceeded)
     if row.currency and row.kind is not LegKind.UPDATE:
         ids["currency"] = row.currency
+    if row.available is not None or reason is Reason.INVALID_REVERSAL:
+        ids["available"] = str(row.available or 0)
     if reason in _WITH_NEEDED:
-        ids |= {"available": str(row.available or 0), "needed": str(row.amount)}
-    elif row.available is not None:
-        ids["available"] = str(row.available)
+        ids["needed"] = str(_needed(row))
     if row.missing:
         ids["missing"] = ",".join(row.missing)
     message = _cause(row, reason)
@@ -66,11 +87,49 @@ def _ids(row: Transfer) -> dict[str, str]:
     return {"client_tx_id": row.tx_id, "account": row.source} if row.source else {"client_tx_id": row.tx_id}
 
 
+def _needed(row: Transfer) -> int:
+    """Return the amount that a refused row named. A hold and a release have it in `asked`."""
+    return row.amount or row.asked
+
+
+def _limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
+    limit = use.limit
+    told = {
+        "account": row.source if limit.direction == "out" else row.target,
+        "direction": limit.direction,
+        "period": limit.period,
+        "limit_amount": limit.amount,
+        "limit_count": limit.count,
+        "utc_offset_minutes": limit.utc_offset_minutes,
+        "used_amount": use.amount,
+        "used_count": use.count,
+        "needed": _needed(row),
+        "resets_ns": use.resets_ns,
+    }
+    return {name: str(value) for name, value in told.items() if value is not None}
+
+
+def _limit_cause(row: Transfer, use: LimitUse, unit: str) -> str:
+    limit = use.limit
+    account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
+    if limit.amount is None or (limit.count is not None and use.count >= limit.count):
+        used = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
+    else:
+        used = f"{use.amount} of its {way} limit of {limit.amount} a {limit.period}, {_needed(row)} needed {unit}"
+    return f"{account} had used {used}; the limit starts again at {rfc3339(use.resets_ns).replace('.000000000', '')}"
+
+
 def _cause(row: Transfer, reason: Reason) -> str:
-    source, target = row.source, row.target
+    source, target, needed = row.source, row.target, _needed(row)
     either = f"{source} or {target}" if target else source
     unit = f"(minor units of {row.currency})" if row.currency else "(minor units)"
     match reason:
+        case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
+            return f"{source} had less than the {needed} needed {unit}"
+        case Reason.CEILING_EXCEEDED if row.available is None:
+            return f"{target} had no room for {needed} below its ceiling {unit}"
+        case Reason.INSUFFICIENT_FUNDS if row.kind is LegKind.HOLD:
+            return f"{source} had {row.available} that no other hold had reserved, {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS:
             return f"{source} had {row.available}, {row.amount} needed {unit}"
         case Reason.INVALID_ACCOUNT:
@@ -91,7 +150,7 @@ def _cause(row: Transfer, reason: Reason) -> str:
         case Reason.ACCOUNT_FROZEN:
             return f"{source} allowed no debits, or {target} no credits"
         case Reason.CEILING_EXCEEDED:
-            return f"{target} had room for {row.available} below its ceiling, {row.amount} needed {unit}"
+            return f"{target} had room for {row.available} below its ceiling, {needed} needed {unit}"
         case Reason.OTHER_LEG_REFUSED:
             return f"{'a' if row.kind is LegKind.TRANSACTION else 'another'} leg of the transaction was refused"
         case Reason.CHECK_FAILED:
@@ -100,7 +159,7 @@ def _cause(row: Transfer, reason: Reason) -> str:
         case Reason.ACCOUNT_EXISTS:
             return f"{source} existed already{', with another currency' if row.settings.get('exist_ok') else ''}"
         case Reason.ACCOUNT_NOT_EMPTY:
-            return f"{source} could not be closed, because its balance was not 0"
+            return f"{source} could not be closed, because its balance was not 0, or it had an open hold"
         case Reason.TOO_MANY_LABELS:
             return (
                 f"{source} would have had more than {LABELS_MAX} labels, or more than {LABELS_BYTES_MAX} bytes of them"
@@ -113,5 +172,25 @@ def _cause(row: Transfer, reason: Reason) -> str:
             return f"the bank had {row.currency} already, with another exponent or as its default currency"
         case Reason.TOO_MANY_CURRENCIES:
             return f"the bank had {CURRENCIES_MAX} currencies already, which is the limit"
+        case Reason.HOLD_NOT_OPEN:
+            return f"hold {row.hold} was not open (it had ended or expired, was never placed, or has other accounts)"
+        case Reason.HOLD_EXCEEDED:
+            return f"hold {row.hold} had {row.available} left, {needed} needed {unit}"
+        case Reason.TOO_MANY_HOLDS:
+            return (
+                f"the bank had its limit of {HOLDS_MAX} open holds, or {HOLDS_MAX - HOLDS_RESERVED} of which this "
+                f"caller had {CALLER_HOLDS_FEW} or more (capture or release some)"
+            )
+        case Reason.TOO_MANY_HOLD_PARTS:
+            return (
+                f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit "
+                "(the next one must end it)"
+            )
+        case Reason.VELOCITY_EXCEEDED:
+            return _limit_cause(row, row.exceeded, unit) if row.exceeded else f"a velocity limit of {either} refused"
+        case Reason.PERIOD_CLOSED:
+            return f"the value date {row.value_date} was in a closed period (use a later one, and a new id)"
+        case Reason.PERIOD_NOT_OVER:
+            return f"{row.settings['last_day']} had not ended in every time zone (it has at 12:00 UTC of the next day)"
         case _:
             return f"a balance of {either} would have left its range"

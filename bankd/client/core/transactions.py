@@ -16,28 +16,31 @@ from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call
 from bankd.client.core.records import fields_of, with_refusal
 from bankd.client.core.refusals import id_conflict
-from bankd.client.results import Transfer, new_transfer
+from bankd.client.result_parts import open_class
+from bankd.client.results import Transfer
 from bankd.client.transaction_results import Transaction, TransactionRequest, new_transaction
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger import commands
-from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone
+from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone, expiry_ns
 from bankd.core.ledger.leg_validation import validate_transaction
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
 from bankd.wire.client_codec import without_repeated_transactions
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.hello import Feature
+from bankd.wire.hello import COLUMN_FEATURES, Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
-from bankd.wire.transactions import decode_transactions_done, transactions_request
+from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
 
 GATHERED_LEGS_MAX: Final = 1024  # so many fit into a request even with the longest ids, texts and labels
 
 assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
 
 _OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.TRANSFER  # globals are faster
+_HOLD, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE
 _NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _ONLY_LEGS: Final = frozenset({Leg})
+_open_transfer: Final = open_class(Transfer)
 
 
 @attrs.define(eq=False, kw_only=True)
@@ -50,7 +53,8 @@ class TransactionRow(Row[Transaction]):
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
-        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]))
+        features = COLUMN_FEATURES[max([row.since for row in rows])]
+        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]), features)
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
@@ -66,12 +70,13 @@ class TransactionBatch:
 
     transactions: Sequence[commands.Transaction]
     body: bytes
+    features: Feature
 
     def validate(self) -> None:
         return None
 
     def call(self) -> Call[list[Transaction]]:
-        method, features = Method.SUBMIT_TRANSACTIONS, Feature.TRANSACTIONS
+        method, features = Method.SUBMIT_TRANSACTIONS, self.features
         return Call(method, self.body, self.decode, write=True, features=features, decode_again=self.decode_again)
 
     def decode_again(self, body: bytes) -> list[Transaction]:
@@ -101,7 +106,8 @@ def transaction_row(
     if (refusal := validate_transaction(transaction)) is not None:
         raise to_error(refusal)
     body = transactions_request((transaction,)).SerializeToString()
-    return TransactionRow(idempotency_key=transaction.tx_id, transaction=transaction, body=body)
+    since = version_of_legs(transaction.legs)
+    return TransactionRow(idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body)
 
 
 def _legs(given: Iterable[Leg]) -> tuple[Leg, ...]:
@@ -155,10 +161,7 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
 def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int]) -> Transaction:
     reason, count = done.reason, len(sent.legs)
     if reason is _OK and len(done.amounts) in (0, count):
-        rows = _rows(sent, done, exponents, _COMMITTED_OK)
-        if done.amounts:
-            rows = list(map(_as_moved, rows, done.amounts))
-        return _transaction(sent, done, _COMMITTED_OK, rows, None)
+        return _transaction(sent, done, _COMMITTED_OK, _rows(sent, done, exponents, _COMMITTED_OK), None)
     if reason is _OK or done.leg > count or (reason is not None and not done.leg):
         raise ProtocolError(f"an outcome that does not fit a transaction of {count} legs")
     if reason is None:
@@ -166,8 +169,8 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[s
         differing = rows[done.leg - 1] if done.leg or count == 1 else None
         return _unrecorded(sent, done, exponents, id_conflict(sent.tx_id, done.differs, differing))
     rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
-    cause = attrs.evolve(rows[done.leg - 1], status=reason.status, available=done.available, missing=done.missing)
-    rows[done.leg - 1] = cause
+    found: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
+    rows[done.leg - 1] = cause = attrs.evolve(rows[done.leg - 1], status=reason.status, **found)
     rows = [with_refusal(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
     return _transaction(sent, done, reason.status, rows, cause.error)
 
@@ -201,33 +204,41 @@ def _rows(
     rows = []
     for number, leg in enumerate(sent.legs, 1):
         row_id = f"{tx_id}#{number}" if count > 1 else tx_id
-        if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:
-            fields = _fields(leg, sent, exponents)
-            row = new_transfer(
-                row_id, leg.source, leg.target, leg.amount, status, index, time_ns, repeated=done.repeated, **fields
-            )
-        else:
-            row = new_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
+        row = _open_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
         if count > 1:
-            _set_leg(row, number)
-            _set_legs(row, count)
+            row.leg, row.legs = number, count
+        if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:
+            _add_request(row, leg, sent, exponents)
+            row.repeated = done.repeated
+            if status is _COMMITTED_OK:
+                _add_effect(row, leg, done.amounts[number - 1] if done.amounts else leg.amount)
+        row.__class__ = Transfer
         rows.append(row)
     return rows
 
 
-# A row is frozen, but no caller has seen it yet. This takes less time than keyword arguments.
-_set_leg, _set_legs = vars(Transfer)["leg"].__set__, vars(Transfer)["legs"].__set__
+def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: dict[str, int]) -> None:
+    """Give a row that is not frozen yet what its leg has named."""
+    row.kind = kind = leg.kind
+    if values := {**sent.values, **leg.values} if sent.values else leg.values:
+        for name, value in fields_of(values).items():
+            setattr(row, name, value)
+        row.exponent = exponents.get(row.currency, row.exponent)
+    if kind is _HOLD or kind is _RELEASE:
+        row.amount, row.asked = 0, leg.amount
+    elif row.up_to:
+        row.asked = leg.amount
 
 
-def _fields(leg: Leg, sent: commands.Transaction, exponents: dict[str, int]) -> dict[str, Any]:
-    fields = fields_of({**sent.values, **leg.values})
-    fields["kind"] = leg.kind
-    if fields.get("up_to"):
-        fields["asked"] = leg.amount
-    if fields.get("currency") in exponents:
-        fields["exponent"] = exponents[fields["currency"]]
-    return fields
-
-
-def _as_moved(row: Transfer, amount: int) -> Transfer:
-    return attrs.evolve(row, amount=amount, kind=row.kind if amount else LegKind.EMPTY) if row.up_to else row
+def _add_effect(row: Any, leg: Leg, amount: int) -> None:
+    """Give such a row what follows if its leg has moved, reserved or released this amount."""
+    kind = leg.kind
+    if kind is _HOLD:
+        row.held, row.released, row.expires_ns = amount, 0, expiry_ns(row.time_ns, leg.values) or None
+    elif kind is _CAPTURE:
+        row.amount = amount
+        row.held, row.released = (None, 0) if row.keep_open else (0, 0 if row.rest else None)
+    elif kind is _RELEASE:
+        row.held, row.released = 0 if row.rest else None, amount
+    elif row.up_to:
+        row.amount, row.kind = amount, kind if amount else LegKind.EMPTY

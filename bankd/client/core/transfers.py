@@ -1,6 +1,6 @@
 """Batch transfers, and give each transfer its outcome."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import repeat
 from operator import attrgetter
@@ -8,19 +8,21 @@ from typing import ClassVar, Final, Self
 
 import attrs
 
+from bankd.client.core.arguments import whole
 from bankd.client.core.batches import Row
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import Call, T
 from bankd.client.core.records import with_refusal
 from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.results import Transfer, new_transfer
-from bankd.core.columns import NO_VALUES, Values, needed_version, to_columns
+from bankd.core.columns import NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
-from bankd.core.ledger.validation import SYSTEM_PREFIX, validate_transfers
+from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, validate_transfers
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.errors import BankError, Refusal
-from bankd.types import BALANCE_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, LogIndex, Reason, TimeNs, TransferStatus
+from bankd.errors import BankError, Code, Refusal
+from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers, without_repeats
+from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
 from bankd.wire.hello import COLUMN_FEATURES, Feature
 from bankd.wire.methods import Method
@@ -29,6 +31,10 @@ from bankd.wire.methods import Method
 _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN
+_DETAILS: Final = ("index", "time_ns", "available", "missing", "repeated", "exceeded")  # of RowDetail and of Transfer
+_FIELD_BYTES_MAX: Final = 12  # of a number, or of what stands before a text, in protobuf
+_ROW_BYTES_MAX: Final = sum(_FIELD_BYTES_MAX + (0 if one.kind.is_number else one.limit) for one in REQUIRED + OPTIONAL)
+_set: Final = object.__setattr__  # changes a result, which is frozen, before any caller has seen it
 
 
 @attrs.define(eq=False)
@@ -80,32 +86,34 @@ class TransferBatch:
         return validate_transfers(self.command)
 
     def call(self) -> Call[list[Transfer]]:
-        body = encode_submit_transfers(*self.command.columns)
-        features = needed_features(self.command)
-        return Call(
-            Method.SUBMIT_TRANSFERS, body, self.decode, write=True, features=features, decode_again=self.decode_again
-        )
+        return self.call_with(self.read)
 
-    def decode_again(self, body: bytes) -> list[Transfer]:
-        """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
-        return self.decode(without_repeats(body))
-
-    def decode(self, body: bytes) -> list[Transfer]:
-        return self.read(decode_submit_transfers(body, len(self.command)))
+    def call_with(self, read: Callable[[TransfersDone], T]) -> Call[T]:
+        """Return the call whose result `read` makes of the answer."""
+        rows, features = len(self.command), needed_features(self.command)
+        body, decode = encode_submit_transfers(*self.command.columns), partial(_decode, read, rows)
+        again = partial(_decode_retry, read, rows)
+        return Call(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features, decode_again=again)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
         """Return each row's result. All are made as successes of this log entry, and the exceptions are corrected."""
         outcomes, details = done.outcomes, done.details
         results = self._results(_OK, done.index, done.time_ns)
         if done.currencies:
-            exponents = {currency.code: currency.exponent for currency in done.currencies}
-            for result in results:
-                object.__setattr__(result, "exponent", exponents.get(result.currency, result.exponent))
+            _set_exponents(results, done)
         if details or outcomes.count(_OK) < len(outcomes):
             for row, outcome in enumerate(outcomes):
                 if outcome != _OK or row in details:
-                    results[row] = _own_result(results[row], outcome, details.get(row))
+                    _correct(results[row], outcome, details.get(row))
         return results
+
+    def result_at(self, row: int, done: TransfersDone) -> Transfer:
+        """Return one of the results of `read`."""
+        tx_id, source, target, amount, optional = self.command.row(row)
+        result = new_transfer(tx_id, source, target, amount, _OK, done.index, done.time_ns, **optional)
+        _set_exponents([result], done)
+        _correct(result, done.outcomes[row], done.details.get(row))
+        return result
 
     def failed(self, error: BankError) -> list[Transfer]:
         return [attrs.evolve(row, error=own_error(error, row.tx_id)) for row in self._results(_UNKNOWN, 0, 0)]
@@ -115,7 +123,7 @@ class TransferBatch:
         results = list(map(new_transfer, *required, repeat(status), repeat(index), repeat(time_ns)))
         for name, column in optional.items():
             for result, value in zip(results, column, strict=True):
-                object.__setattr__(result, name, value)  # it is frozen, but no caller has seen it yet
+                _set(result, name, value)
         return results
 
 
@@ -136,33 +144,69 @@ def columns_of(
     return SubmitTransfers(tx_ids, sources, targets, amounts, to_columns(optional))  # type: ignore[arg-type]
 
 
+def check_batch_size(batch_size: int) -> int:
+    """Return the rows of a request as a plain int. Raises TypeError or ValueError."""
+    batch_size = whole("batch_size", batch_size)
+    if not 1 <= batch_size <= BATCH_TRANSFERS_MAX:
+        raise ValueError(f"batch_size must be 1 to {BATCH_TRANSFERS_MAX}, not {batch_size}")
+    return batch_size
+
+
+def judge_batch(columns: SubmitTransfers, first_row: int, *, has_made_ids: bool) -> Refusal | None:
+    """Return why these rows cannot be sent as one request, or None. Their number and their types are right.
+
+    With `has_made_ids` the client has made all ids, so they need no check.
+    """
+    if not rows_well_formed(attrs.evolve(columns, tx_ids=()) if has_made_ids else columns):
+        return validate_transfers(columns, first_row=first_row)
+    if not columns.optional or len(columns) * _ROW_BYTES_MAX <= REQUEST_BYTES_MAX:
+        return None  # only optional values can make a valid batch too large
+    if (size := len(encode_submit_transfers(*columns.columns))) <= REQUEST_BYTES_MAX:
+        return None
+    message = (
+        f"a request has at most {REQUEST_BYTES_MAX} bytes, and {len(columns)} transfers with these texts take {size}: "
+        "use a smaller batch_size"
+    )
+    return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
+
+
+def _decode(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
+    return read(decode_submit_transfers(body, rows))
+
+
+def _decode_retry(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
+    """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
+    return _decode(read, rows, without_repeats(body))
+
+
 def _decode_lone(row: TransferRow, body: bytes) -> list[Transfer]:
     committed = decode_committed(body)
     if committed is None:
-        return row.batch([row]).decode(body)
+        return _decode(row.batch([row]).read, 1, body)
     index, time_ns = committed
     return [new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns)]
 
 
 def _decode_again(row: TransferRow, body: bytes) -> list[Transfer]:
-    return row.batch([row]).decode_again(body)
+    return _decode_retry(row.batch([row]).read, 1, body)
 
 
-def _own_result(transfer: Transfer, outcome: int, detail: RowDetail | None) -> Transfer:
-    """Return a row's result, corrected by what the answer says about this row."""
-    status = _UNKNOWN if outcome in (ROW_ID_CONFLICT, ROW_MALFORMED) else TransferStatus(outcome)
-    detail = detail or RowDetail(LogIndex(transfer.index), TimeNs(transfer.time_ns))
-    transfer = attrs.evolve(
-        transfer,
-        status=status,
-        index=detail.index,
-        time_ns=detail.time_ns,
-        available=detail.available,
-        missing=detail.missing,
-        repeated=detail.repeated,
-    )
-    if outcome == ROW_ID_CONFLICT:
-        return attrs.evolve(transfer, error=id_conflict(transfer.tx_id, detail.differs, transfer))
-    if outcome == ROW_MALFORMED:
-        return attrs.evolve(transfer, error=malformed(transfer))
-    return with_refusal(transfer, detail.reason or Reason(status))
+def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:
+    exponents = {currency.code: currency.exponent for currency in done.currencies}
+    for result in results:
+        _set(result, "exponent", exponents.get(result.currency, result.exponent))
+
+
+def _correct(transfer: Transfer, outcome: int, detail: RowDetail | None) -> None:
+    """Correct a result that was made as a success, by what the answer says about its row."""
+    if detail is not None:
+        for name in _DETAILS:
+            _set(transfer, name, getattr(detail, name))
+    if outcome in (ROW_ID_CONFLICT, ROW_MALFORMED):
+        differs = () if detail is None else detail.differs
+        error = id_conflict(transfer.tx_id, differs, transfer) if outcome == ROW_ID_CONFLICT else malformed(transfer)
+        _set(transfer, "status", _UNKNOWN)
+        _set(transfer, "error", error)
+    elif outcome != _OK:
+        _set(transfer, "status", TransferStatus(outcome))
+        with_refusal(transfer, (detail and detail.reason) or Reason(outcome))

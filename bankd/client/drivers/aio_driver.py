@@ -22,9 +22,9 @@ from typing import Any, Final, Self, TypeVar
 
 import anyio
 import attrs
-from anyio.abc import ByteStream, TaskGroup
+from anyio.abc import ByteStream, TaskGroup, UNIXSocketStream
 
-from bankd.client.core.batches import Batch, Row, result_of, send_batches
+from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, result_of, send_batches
 from bankd.client.core.call_errors import describe
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import Connection
@@ -36,6 +36,7 @@ from bankd.client.drivers.loop_adapters import Event, Loop, Transport, running_l
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.options import ONE_TRY, ClientOptions, split_address
 from bankd.client.retry import RetryPolicy
+from bankd.errors import Unavailable
 from bankd.types import ClusterId
 
 T = TypeVar("T")
@@ -80,7 +81,7 @@ class AioDriver:
         self._together = together
         self._options = options
         self._environment = environment
-        ids = IdSource(environment.random_bytes, environment.clock_ns)
+        ids = IdSource(environment.random_bytes, environment.clock_ns, options.id_prefix)
         self.make_id, self.make_ids = ids.make, ids.make_many
         self._core = ClientCore(options, random_bytes=environment.random_bytes)
         self._channels: dict[Connection, _Channel] = {}
@@ -208,8 +209,8 @@ class AioDriver:
         await self.wait(row)
         return result_of(row)
 
-    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
-        return await send_batches(self, batches, repeat(timeout_s))
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
+        return await send_batches(self, batches, repeat(timeout_s), pace)
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         results: dict[int, T] = {}
@@ -260,6 +261,8 @@ class AioDriver:
             raise RuntimeError("the client is not open in this event loop: use it inside `async with`")
         if not loop.is_current():
             if self._process != getpid():
+                if self._options.local_node is not None:
+                    self._options.local_node.check()  # It stayed in the parent, so opening the client cannot help.
                 raise RuntimeError(
                     "the client was opened before this process was forked: open it here with `async with`"
                 )
@@ -375,6 +378,8 @@ class AioDriver:
         with channel.scope:
             try:
                 stream = await self._open_stream(connection, loop)
+            except Unavailable as error:
+                self._core.turned_away(connection, error.refusal, loop.now())
             except (OSError, ValueError) as error:
                 self._core.disconnected(connection, describe(error), loop.now())
             else:
@@ -395,6 +400,9 @@ class AioDriver:
                 await transport.send(data)
 
     async def _open_stream(self, connection: Connection, loop: Loop) -> ByteStream:
+        local_node = self._options.local_node
+        if local_node is not None and connection.address == local_node.address:
+            return await UNIXSocketStream.from_socket(local_node.connect())
         if self._environment.connect is not connect_tcp:  # a program's own way to connect gets the name of the host
             return await self._environment.connect(*split_address(connection.address))
         lookup = look_up(self._lookups, connection.address)

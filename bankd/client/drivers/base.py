@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
-from bankd.client.core.batches import Batch, Row
+from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row
 from bankd.client.core.pending import Call
 from bankd.client.options import ONE_TRY
 from bankd.client.retry import RetryPolicy
@@ -39,8 +39,8 @@ class Driver(Protocol):
     async def run_row(self, row: Row[T], timeout_s: float) -> T:
         """Make one transfer or transaction. A failure is in the result, except for InvalidArgument, which is raised."""
 
-    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
-        """Send the batches, and return one result for each row, in order. Each batch has `timeout_s` seconds."""
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
+        """Send the batches, and return their results in order. Each batch has `timeout_s` seconds."""
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         """Call the functions concurrently, and return their results in order."""

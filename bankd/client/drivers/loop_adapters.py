@@ -18,6 +18,7 @@ from typing import Final, Never, Protocol, TypeVar
 import attrs
 from anyio import EndOfStream
 from anyio.abc import ByteStream, SocketAttribute, SocketStream
+from sniffio import current_async_library_cvar
 
 from bankd.client.drivers.poller import Poller, new_poller
 
@@ -204,8 +205,15 @@ def _asyncio_loop() -> Loop:
 
 class _AsyncioSockets:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.watch = loop.add_reader
+        self._loop = loop
         self.forget = loop.remove_reader
+
+    def watch(self, sock: socket, react: Callable[[], None]) -> None:
+        # The callback runs outside any task, in a copy of this context. There anyio recognises asyncio only by this
+        # variable, and the driver needs anyio when an answer makes it open another connection.
+        context = copy_context()
+        context.run(current_async_library_cvar.set, "asyncio")
+        context.run(self._loop.add_reader, sock, react)
 
 
 class _FutureEvent:

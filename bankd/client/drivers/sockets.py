@@ -25,8 +25,8 @@ from bankd.client.core.connector import OpenConnection
 from bankd.client.core.pending import Call, Pending
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
-from bankd.client.options import ClientOptions
-from bankd.errors import BankError, ProtocolError, TlsFailed
+from bankd.client.options import ClientOptions, LocalNode
+from bankd.errors import BankError, ProtocolError, TlsFailed, Unavailable
 from bankd.wire.frames import sole_response
 
 T = TypeVar("T")
@@ -213,6 +213,10 @@ class Sockets:
     # Connecting
 
     def _open(self, connection: Connection) -> None:
+        local_node = self._options.local_node
+        if local_node is not None and connection.address == local_node.address:
+            self._open_local(connection, local_node)
+            return
         self._opening = connection
         lookup = look_up(self._lookups, connection.address)
         if lookup.signal is None:
@@ -221,6 +225,16 @@ class Sockets:
         connection.is_resolving = True
         if lookup.signal not in self._poller:
             self._poller.watch(lookup.signal, partial(self._looked_up, connection.address, lookup))
+
+    def _open_local(self, connection: Connection, node: LocalNode) -> None:
+        try:
+            self._sockets[connection] = node.connect()
+        except Unavailable as error:
+            self.core.turned_away(connection, error.refusal, time.monotonic())
+        except OSError as error:
+            self.core.disconnected(connection, describe(error), time.monotonic())
+        else:
+            self._begin(connection)
 
     def _looked_up(self, address: str, lookup: NameLookup) -> None:
         assert lookup.signal is not None, "it has just been heard"
@@ -259,10 +273,14 @@ class Sockets:
             self._try_next_address(connection, lookup)
             return
         sock.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
-        self._poller.watch(sock, partial(self._read, connection))
-        self._unsent[connection] = memoryview(b"")
         self._opening = None
         del self._lookups[connection.address]  # the host may move, so the next connection looks it up again
+        self._begin(connection)
+
+    def _begin(self, connection: Connection) -> None:
+        """Begin to use a socket that is connected."""
+        self._poller.watch(self._sockets[connection], partial(self._read, connection))
+        self._unsent[connection] = memoryview(b"")
         self.core.connected(connection)
 
     def _drop(self, connection: Connection) -> None:

@@ -16,7 +16,7 @@ from typing import Any, Self, TypeVar
 
 import attrs
 
-from bankd.client.core.batches import Batch, Row, send_batches
+from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import run_blocking
@@ -39,7 +39,7 @@ class SyncDriver:
 
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
-        self._ids = IdSource(urandom, time.time_ns)
+        self._ids = IdSource(urandom, time.time_ns, options.id_prefix)
         self._sockets = {getpid(): Sockets(options)}  # by process id; a child drops its parent's at its first call
 
     async def __aenter__(self) -> Self:
@@ -119,7 +119,7 @@ class SyncDriver:
             [result] = row.batch([row]).failed(error)
         return result
 
-    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float) -> list[T]:
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
         ours = self._ours()
         give_up_at = time.monotonic() + timeout_s
@@ -128,7 +128,7 @@ class SyncDriver:
                 ours.acquire(timeout_s)
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
-            return await send_batches(ours, batches, chain([give_up_at - time.monotonic()], repeat(timeout_s)))
+            return await send_batches(ours, batches, chain([give_up_at - time.monotonic()], repeat(timeout_s)), pace)
         finally:  # as in `run`
             try:
                 ours.lock.release()

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from bankd.client.core import calls
+from bankd.client.core import calls, cluster_calls
 from bankd.client.core.connection import CONNECT_S_MAX, GREETING_S_MAX, PING_AFTER_S, SILENCE_S_MAX, ConnectionState
 from bankd.client.core.pending import Request
 from bankd.client.retry import RetryPolicy
@@ -132,7 +132,7 @@ def test_policy_of_one_try_gives_up_at_the_first_refusal():
 
 def test_moving_leadership_is_not_asked_for_twice():
     table = Table.of("n1:1", "n2:2")
-    pending = table.core.submit(calls.transfer_leader("n2"), table.now + 5.0, table.now)
+    pending = table.core.submit(cluster_calls.transfer_leader("n2"), table.now + 5.0, table.now)
     connection = table.greet()
     table.sent(connection)
     table.break_off(connection)

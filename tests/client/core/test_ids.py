@@ -20,13 +20,14 @@ def test_ids_rise_whatever_the_clock_does(clock, random):
     assert ids == sorted(set(ids))
 
 
-@given(st.lists(st.integers(0, 100), min_size=1, max_size=10))
+@given(st.lists(st.integers(0, 300), min_size=1, max_size=4))
 def test_ids_made_together_rise_too_and_none_comes_twice(counts):
     source = IdSource(lambda size: b"\xff" * size, lambda: NOW_NS)
     ids = [id_ for count_ in counts for id_ in (source.make(), *source.make_many(count_))]
     assert ids == sorted(set(ids))
     assert len(ids) == sum(counts) + len(counts)
     assert {UUID(id_).version for id_ in ids} == {7}
+    assert UUID(ids[-1]).int - UUID(ids[0]).int == len(ids) - 1
 
 
 @given(random=st.binary(min_size=9, max_size=9), ms=st.integers(0, 2**48 - 1))

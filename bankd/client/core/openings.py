@@ -1,0 +1,77 @@
+"""Make the calls that open many accounts.
+
+Each account has a request of its own, the one of `create_account`, which every node knows and records in the same way.
+A node puts the requests that arrive together into one log entry.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.core.batches import Pace
+from bankd.client.core.call_errors import in_row
+from bankd.client.core.pending import Call
+from bankd.client.options import IN_FLIGHT_MAX
+from bankd.client.results import Account
+from bankd.core.ledger.commands import CreateAccount
+from bankd.errors import AccountExists, BankError, InvalidArgument, LimitExceeded
+from bankd.types import AccountId, TxId
+
+PACE: Final = Pace(ahead_max=IN_FLIGHT_MAX, written_together=32, stops_at_failure=True)
+
+
+@attrs.frozen
+class AccountRequest:
+    """A call of `create_account` without a currency or settings, for `create_accounts` and `dry_run`."""
+
+    account: str
+    initial_balance: int = 0
+    request_id: str | None = None
+
+
+@attrs.frozen
+class Opening:
+    """A valid request to open an account, as a batch of one row."""
+
+    command: CreateAccount
+    _lone: Call[Account]
+
+    def validate(self) -> None:
+        return None
+
+    def call(self) -> Call[list[Account | BankError]]:
+        lone, again = self._lone, self._decode_again
+        return Call(lone.method, lone.body, self._decode, lone.idempotency_key, write=True, decode_again=again)
+
+    def failed(self, error: BankError) -> list[Account | BankError]:
+        return [error]
+
+    def _decode(self, body: bytes) -> list[Account | BankError]:
+        return _outcome(self._lone.decode, body)
+
+    def _decode_again(self, body: bytes) -> list[Account | BankError]:
+        return _outcome(self._lone.decode_again or self._lone.decode, body)
+
+
+def openings(requests: Iterable[AccountRequest], make_id: Callable[[], str]) -> Iterator[Opening]:
+    """Yield the opening of each request. Raises TypeError or InvalidArgument, which name the row."""
+    for row, request in enumerate(requests):
+        if not isinstance(request, AccountRequest):
+            raise TypeError(f"row {row} must be an AccountRequest, not {type(request).__name__}")
+        request_id = make_id() if request.request_id is None else request.request_id
+        try:
+            call = calls.create_account(request.account, request.initial_balance, request_id)
+        except InvalidArgument as error:
+            raise in_row(error, row) from None
+        except TypeError as error:
+            raise TypeError(f"row {row}: {error}") from None
+        yield Opening(CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id)), call)
+
+
+def _outcome(decode: Callable[[bytes], Account], body: bytes) -> list[Account | BankError]:
+    try:
+        return [decode(body)]
+    except (AccountExists, LimitExceeded) as error:
+        return [error.with_traceback(None)]

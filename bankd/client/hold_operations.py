@@ -1,0 +1,172 @@
+"""Define the methods for holds, once for both clients (see operations.py)."""
+
+from collections.abc import Mapping
+from datetime import date, timedelta
+from typing import Final, Protocol
+
+from bankd.client import legs
+from bankd.client.core import calls
+from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, read_mode
+from bankd.client.core.transactions import transaction_row
+from bankd.client.hold_results import Hold, HoldsPage, new_hold
+from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.results import Transfer
+from bankd.errors import HoldNotFound
+from bankd.types import LINEARIZABLE, HoldState, ReadMode
+
+PAGE_HOLDS_MAX: Final = 1000
+
+_OPEN: Final = HoldState.OPEN  # a global is faster than a member of an enum
+
+
+class HoldOperations(Client, Protocol):
+    """The methods for holds. Writes need cluster version 8."""
+
+    async def hold(
+        self: Client,
+        source: str,
+        target: str,
+        amount: int,
+        *,
+        tx_id: str | None = None,
+        currency: str = "",
+        expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
+        up_to: bool = False,
+        force: bool = False,
+        memo: str = "",
+        reference: str = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> Hold:
+        """Reserve `amount` minor units of the account `source` for `target`, and return the hold. Its id is `tx_id`.
+
+        No balance changes, but the source cannot spend this money until the hold is captured, released or has expired.
+        `currency`, `expires_in`, `up_to` and `force` work as in `legs.hold`, and the others as in `submit`. With
+        `up_to`, the hold's `amount` says how much was reserved. If that is 0, its state is "empty".
+
+        A repeated call returns the hold as it was placed, with `repeated` set, even if it has ended since. `get_hold`
+        returns it as it is now.
+
+        Raises:
+          InsufficientFunds: the source has too little available. The id is used up, as with the next three.
+          VelocityExceeded: a velocity limit of one of the accounts does not allow it.
+          TooManyHolds: the bank, or this caller, has too many open holds.
+          TransferRefused: another rule of `transfer` refused it.
+          IdConflict: the id is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may be reserved. Call again with the same id, which is in the
+            error's `tx_id`.
+        """
+        leg = legs.hold(source, target, amount, currency=currency, expires_in=expires_in, up_to=up_to, force=force)
+        row = transaction_row([leg], id_or_new(self, tx_id), memo, reference, value_date, labels)
+        [done] = (await self._driver.run_row(row, self._options.limit_s(timeout_s))).legs
+        if done.error is not None:
+            raise done.error
+        held = done.held
+        return new_hold(
+            *(done.tx_id, done.source, done.target, _OPEN if held else HoldState.EMPTY, held, held, 0, 0, 0),
+            *(done.time_ns, done.expires_ns, done.currency, done.exponent, "", done.repeated, done.index),
+        )
+
+    async def capture(
+        self: Client,
+        hold: Hold | str,
+        amount: int | None = None,
+        *,
+        final: bool = True,
+        force: bool = False,
+        tx_id: str | None = None,
+        memo: str = "",
+        reference: str = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transfer:
+        """Move `amount` minor units of a hold to its target, or without one all that is held, and return the capture.
+
+        `hold` is a `Hold`, or its id, which costs a read. What is left is released, unless `final` is false. `force`
+        skips a freeze. The other arguments work as in `submit`.
+
+        The capture has an id of its own, `tx_id`. A repeated call gets the first answer, even after the hold has ended.
+        `reverse` pays a capture back.
+
+        Raises:
+          HoldNotOpen: the hold has ended or is due, or it never opened. The id is used up, as with the next three.
+          HoldExceeded: it has less than `amount` left.
+          TooManyHoldParts: it would stay open, and has 100 captures and releases already.
+          AccountFrozen: the source allows no debits, or the target no credits.
+          HoldNotFound: no hold has this id. Nothing was sent.
+          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+        """
+        if not isinstance(hold, Hold):
+            hold, timeout_s = await _look_up(self, hold, timeout_s)
+        leg = legs.capture(hold, amount, final=final, force=force)
+        row = transaction_row([leg], id_or_new(self, tx_id), memo, reference, value_date, labels)
+        [done] = (await self._driver.run_row(row, self._options.limit_s(timeout_s))).legs
+        if done.error is not None:
+            raise done.error
+        return done
+
+    async def release(
+        self: Client,
+        hold: Hold | str,
+        amount: int | None = None,
+        *,
+        tx_id: str | None = None,
+        memo: str = "",
+        reference: str = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transfer:
+        """Give `amount` minor units of a hold back to its source, or without one all that is held.
+
+        The hold ends if nothing is left. The result is a row of the kind "release", whose `released` says how much it
+        was. The arguments and errors are those of `capture`, but a freeze does not stop a release.
+        """
+        if not isinstance(hold, Hold):
+            hold, timeout_s = await _look_up(self, hold, timeout_s)
+        row = transaction_row([legs.release(hold, amount)], id_or_new(self, tx_id), memo, reference, value_date, labels)
+        [done] = (await self._driver.run_row(row, self._options.limit_s(timeout_s))).legs
+        if done.error is not None:
+            raise done.error
+        return done
+
+    async def get_hold(
+        self, hold_id: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+    ) -> Hold | None:
+        """Return a hold with its `rows`, whether it is open, has ended or was refused, or None if no hold has this id.
+
+        As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
+        """
+        try:
+            return await run(self, calls.get_hold(hold_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
+        except HoldNotFound:
+            return None
+
+    async def list_holds(
+        self,
+        account: str | None = None,
+        *,
+        after: str = "",
+        limit: int = 100,
+        read: ReadMode | None = None,
+        at_least: int | None = None,
+        timeout_s: float | None = None,
+    ) -> HoldsPage:
+        """Return a page of at most `limit` holds (1 to 1,000) that have not ended, from or to one account or of all.
+
+        Their ids follow `after`, in byte order. For the next page, pass this page's `next_after`, as `iter_holds` does
+        for you. `read` and `at_least` work as in `get_balance`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+        """
+        return await run(self, calls.list_holds(account, after, limit, mode_of(self, read, at_least)), timeout_s)
+
+
+async def _look_up(client: Client, hold_id: str, timeout_s: float | None) -> tuple[Hold, float]:
+    """Return a hold, and the seconds that are left. Its state is for the ledger to judge, since this may be a retry."""
+    left_s = countdown(client, timeout_s)
+    return await run(client, calls.get_hold(hold_id, LINEARIZABLE), left_s()), left_s()

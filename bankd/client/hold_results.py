@@ -1,0 +1,91 @@
+"""Define the results of the calls for holds. They follow the conventions of results.py."""
+
+from datetime import datetime
+
+import attrs
+
+from bankd.client.result_parts import EXPONENT, currency_json, fast_maker, rfc3339, without_none
+from bankd.client.results import Transfer
+from bankd.json_result import Json, json_result
+from bankd.types import HoldState
+from bankd.units import to_datetime
+
+
+@json_result
+@attrs.frozen
+class Hold:
+    """Money of the account `source` that is or was reserved for `target`, as of the log index `index`.
+
+    `amount` is what it reserved. That is the sum of what is still `held`, and of what was `captured`, `released` or has
+    `expired` since. Its `state` is "open", "due" (past its expiry, and still counted as held), "captured", "released"
+    or "expired" (by the row that ended it), or "refused" or "empty" (it never opened).
+
+    Only `get_hold` fills `rows`: with the hold's own row, and then the captures, releases and the expiry that took
+    effect.
+    """
+
+    id: str
+    source: str
+    target: str
+    state: HoldState
+    amount: int
+    held: int
+    captured: int
+    released: int
+    expired: int
+    created_ns: int
+    expires_ns: int | None  # None: never
+    # Comparisons ignore the fields from here on. The next four are as in Transfer.
+    currency: str = attrs.field(default="", eq=False)
+    exponent: int = attrs.field(default=EXPONENT, eq=False)
+    caller: str = attrs.field(default="", eq=False)
+    repeated: bool = attrs.field(default=False, eq=False)
+    index: int = attrs.field(default=0, eq=False)
+    rows: tuple[Transfer, ...] = attrs.field(default=(), eq=False)
+
+    @property
+    def created_at(self) -> datetime:
+        """When it was placed, in UTC."""
+        return to_datetime(self.created_ns)
+
+    @property
+    def expires_at(self) -> datetime | None:
+        """When it is due, in UTC. It is None if it never expires."""
+        return None if self.expires_ns is None else to_datetime(self.expires_ns)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON. A hold that never expires has no `expires_at`."""
+        figures = ("amount", "held", "captured", "released", "expired")
+        return without_none(
+            {
+                "id": self.id,
+                "from": self.source,
+                "to": self.target,
+                "state": self.state.value,
+                **{name: str(getattr(self, name)) for name in figures},
+                "created_at": rfc3339(self.created_ns),
+                "expires_at": None if self.expires_ns is None else rfc3339(self.expires_ns),
+                **currency_json(self.currency, self.exponent),
+                "caller": self.caller or None,
+                "repeated": self.repeated or None,
+                "index": str(self.index),
+                "rows": [row.to_dict() for row in self.rows] or None,
+            }
+        )
+
+
+new_hold = fast_maker(Hold)
+
+
+@json_result
+@attrs.frozen
+class HoldsPage:
+    """A page of the holds that have not ended, in byte order of their ids, as of the log index `index`.
+
+    Other pages follow as long as there is a `next_after`, even if this one is short or empty.
+    """
+
+    holds: tuple[Hold, ...]
+    next_after: str
+    index: int
+    age_ms: int

@@ -1,0 +1,115 @@
+"""Convert amounts between minor units and `Decimal` or text, and split them.
+
+The ledger counts in integers of the minor unit, such as cents. `exponent` is the number of decimals of the currency: 2
+for EUR, 0 for JPY and 3 for KWD. Accounts, balances and transfers have it as their `exponent`.
+
+These functions are exact, whatever the context of `decimal` is. They refuse a float, which cannot hold 0.10 exactly,
+and no conversion rounds.
+"""
+
+from collections.abc import Iterable, Mapping, Set
+from decimal import Decimal
+from math import lcm
+from typing import Final
+
+from bankd.client.core.arguments import money, whole
+from bankd.money_text import parse_signed
+from bankd.types import EXPONENT_MAX
+from bankd.units import format_money
+
+__all__ = ["split", "to_decimal", "to_minor", "to_text"]
+
+_DIGITS_MAX: Final = 100  # on each side of the point. Written out, Decimal("1e999999999") would take a gigabyte.
+
+
+def to_minor(amount: Decimal | str | int, exponent: int = 2) -> int:
+    """Return an amount in minor units: `to_minor("12.50")` is 1250, and `to_minor(12)` is 1200.
+
+    A text is read as `bankctl` reads it, and may begin with a minus. So "12,50" and "1,250.00" work, and "1,250" is
+    refused because it has two meanings. To round, call `quantize` on a `Decimal` first.
+
+    Raises:
+      TypeError: the amount is a float, or has another wrong type.
+      ValueError: it is not a number, has more decimals than the currency, or does not fit in 64 bits.
+    """
+    exponent = _exponent(exponent)
+    if isinstance(amount, str):
+        return parse_signed(amount, exponent)
+    units, _, decimals = f"{_exact('amount', amount, 'a Decimal, a text or an int'):f}".partition(".")
+    decimals = decimals.rstrip("0")
+    if len(decimals) > exponent:
+        smallest = format_money(1, exponent)
+        raise ValueError(f"{amount} has too many decimals: the smallest unit is {smallest} (round it with quantize)")
+    return parse_signed(f"{units}.{decimals}" if decimals else units, exponent)
+
+
+def to_decimal(minor: int, exponent: int = 2) -> Decimal:
+    """Return minor units as a number with the decimals of their currency: `to_decimal(1250)` is `Decimal("12.50")`.
+
+    Raises:
+      TypeError: `minor` is not an int.
+    """
+    return Decimal(to_text(minor, exponent))
+
+
+def to_text(minor: int, exponent: int = 2) -> str:
+    """Return minor units as `bankctl` prints them: `to_text(-1250)` is "-12.50", and `to_text(1250, 0)` is "1250".
+
+    Raises:
+      TypeError: `minor` is not an int.
+    """
+    return format_money(money("minor", minor), _exponent(exponent))
+
+
+def split(minor: int, shares: Iterable[int | Decimal]) -> list[int]:
+    """Split minor units in proportion to `shares`, so that the parts add up: `split(100, [1, 1, 1])` is [34, 33, 33].
+
+    Each part is first rounded down. The units that are then left go to the parts with the largest remainders, and among
+    equal ones to the first. So each part is less than one unit from its exact value. A part may be 0, which is not a
+    valid amount for a leg. A negative amount has the parts of the positive one, with their signs changed.
+
+    Raises:
+      TypeError: `minor` is not an int, or a share is neither an int nor a `Decimal`.
+      ValueError: a share is negative, or none is more than 0.
+    """
+    minor, weights = money("minor", minor), _weights(shares)
+    if not (total := sum(weights)):
+        raise ValueError("at least one share must be more than 0")
+    exact = [divmod(abs(minor) * weight, total) for weight in weights]
+    parts = [part for part, _ in exact]
+    by_remainder = sorted(range(len(exact)), key=lambda place: -exact[place][1])
+    for place in by_remainder[: abs(minor) - sum(parts)]:
+        parts[place] += 1
+    return parts if minor >= 0 else [-part for part in parts]
+
+
+def _weights(shares: Iterable[int | Decimal]) -> list[int]:
+    """Return integers in the same proportion as the shares."""
+    if isinstance(shares, str | bytes | Mapping | Set) or not isinstance(shares, Iterable):
+        raise TypeError(f"shares must be a list such as [97, 3], not {type(shares).__name__}")
+    ratios = [_exact("a share", share, "a Decimal or an int").as_integer_ratio() for share in shares]
+    if any(above < 0 for above, _ in ratios):
+        raise ValueError("a share must be 0 or more")
+    common = lcm(*{below for _, below in ratios})
+    return [above * common // below for above, below in ratios]
+
+
+def _exact(name: str, value: object, types: str) -> Decimal:
+    """Return an integer or a Decimal as a finite Decimal that is short enough to be written out."""
+    if not isinstance(value, Decimal):
+        if isinstance(value, bool) or not hasattr(value, "__index__"):
+            why = ' (a float is not exact: write Decimal("0.10"))' if isinstance(value, float) else ""
+            raise TypeError(f"{name} must be {types}, not {type(value).__name__}{why}")
+        bound = 10**_DIGITS_MAX  # Converting a far longer int would take quadratic time.
+        value = Decimal(min(max(whole(name, value), -bound), bound))
+    if not value.is_finite():
+        raise ValueError(f"{name} must be a number, not {value:.20}")
+    if value.adjusted() >= _DIGITS_MAX or int(value.as_tuple().exponent) < -_DIGITS_MAX:
+        raise ValueError(f"{name} has more than {_DIGITS_MAX} digits before or after the point")
+    return value
+
+
+def _exponent(given: int) -> int:
+    if not 0 <= (exponent := whole("exponent", given)) <= EXPONENT_MAX:
+        raise ValueError(f"exponent must be the number of decimals of a currency, which is 0 to {EXPONENT_MAX}")
+    return exponent
