@@ -30,7 +30,7 @@ const TRANSFER_FIELDS: Fields<TransferRequest> = {
 };
 const RESULT_FIELDS: readonly string[] = [
   'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
-  'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings',
+  'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
 ];
 
 /** Returns `value`, an object without other fields than these. A misspelt one would count as left out. */
@@ -139,9 +139,9 @@ export function statuses(name: string, value: unknown): Status[] {
 }
 
 /** The id is made here, once, so every try has the same one. */
-export function row(transfer: TransferRequest): Row {
+export function row(transfer: TransferRequest, idPrefix: string): Row {
   const fields = withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
-  const { from, to, amount, txId = makeId(), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
+  const { from, to, amount, txId = makeId(idPrefix), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
   const { labels: given = {}, upTo = false, sweep = false, force = false } = fields;
   const { asked } = fields as { asked?: unknown }; // in a result with `upTo`, the amount is what it moved
   return {
@@ -191,8 +191,8 @@ export function shown(value: unknown): string {
   return inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 60, maxArrayLength: 3 }).slice(0, 100);
 }
 
-/** A UUIDv7 (RFC 9562, 5.7): the time, and 74 random bits. A bank with a long history sees at once that such an id is new. */
-export function makeId(): string {
+/** The prefix and a UUIDv7 (RFC 9562, 5.7): the time, and 74 random bits. A bank with a long history sees at once that a bare one is new. */
+export function makeId(idPrefix: string): string {
   const ms = Date.now().toString(16).padStart(12, '0');
-  return `${ms.slice(0, 8)}-${ms.slice(8)}-7${randomUUID().slice(15)}`;
+  return `${idPrefix}${ms.slice(0, 8)}-${ms.slice(8)}-7${randomUUID().slice(15)}`;
 }

@@ -11,7 +11,7 @@ import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
 import { Failure, outcomeUnknown, toError, type BankError, type Code } from './errors.js';
 import { Gateways } from './gateways.js';
-import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseSignal, parseTimeout, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
+import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseSignal, parseTimeout, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
 import { ReadMode } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 
@@ -35,6 +35,7 @@ export class Caller {
   readonly #gateways: Gateways;
   /** Of a call, unless it has its own. */
   readonly timeoutMs: number;
+  readonly idPrefix: string;
   readonly #token: BankClientOptions['token'];
   readonly #underWay = new Set<Promise<unknown>>();
   #closed = false;
@@ -43,6 +44,7 @@ export class Caller {
     const parsed = parseAddresses(addresses);
     withFields('options', options, CLIENT_FIELDS);
     this.timeoutMs = parseTimeout(options.timeoutMs ?? TIMEOUT_MS);
+    this.idPrefix = parseIdPrefix(options.idPrefix ?? '');
     this.#token = options.token;
     this.#gateways = new Gateways(parsed, parseCredentials(parsed, options));
   }

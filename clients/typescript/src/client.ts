@@ -28,8 +28,10 @@ import {
   type TransferConditions,
   type WriteOptions,
 } from './conditions.js';
-import { AccountTakenError, BankError, outcomeUnknown, toError, unreadable } from './errors.js';
-import { legs, type CurrencyFields, type Leg, type UpdateFields } from './legs.js';
+import { AccountTakenError, BankError, HoldNotFoundError, outcomeUnknown, toError, unreadable } from './errors.js';
+import { alone, HOLDS_FIELDS, readHold, readHoldsPage, toPlaced } from './holds.js';
+import type { Alone, Hold, HoldConditions, HoldsPage, PlacedHold, RecordedHold } from './holds.js';
+import { legs, type CaptureFields, type CurrencyFields, type HoldFields, type HoldName, type Leg, type ReleaseFields, type UpdateFields } from './legs.js';
 import { CALL_FIELDS, parseTimeout, type BankClientOptions, type CallOptions } from './options.js';
 import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
 import {
@@ -38,6 +40,7 @@ import {
   LedgerService,
   ListAccountsRequestSchema,
   ListChangesRequestSchema,
+  ListClosedPeriodsRequestSchema,
   ListCurrenciesRequestSchema,
   ListTransfersRequestSchema,
   SumBalancesRequestSchema,
@@ -46,8 +49,10 @@ import {
   commonFields,
   inCurrency,
   NO_CEILING,
+  reserved,
   toAccount,
   toChange,
+  toClosedPeriod,
   toCurrency,
   toListed,
   toTransfer,
@@ -57,6 +62,7 @@ import {
   type Balance,
   type Change,
   type ChangesPage,
+  type ClosedPeriod,
   type Currency,
   type ListedTransfer,
   type OpenedAccount,
@@ -76,6 +82,7 @@ import {
   type TransactionRequest,
   type TransactionResult,
 } from './transactions.js';
+import { sumBalancesAt, trialBalance, type PastConditions, type PastSums, type TrialBalance } from './trial_balance.js';
 
 const WAIT_MS = 5000; // for a change, in one call
 const RETRY_MS = 500; // after a failure that took all the time of a call
@@ -107,11 +114,11 @@ export class BankClient {
    * Rejects with an `AccountExistsError` if another request opened the account.
    */
   async createAccount(account: string, options: CreateAccountOptions = {}): Promise<OpenedAccount> {
-    const { initialBalance = 0n, requestId = check.makeId(), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
+    const { initialBalance = 0n, requestId = check.makeId(this.#caller.idPrefix), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
     const limits = { timeoutMs, signal };
     const leg = legs.open(account, settings);
-    const { currency, labels = {}, ...others } = settings;
-    if (currency || Object.keys({ ...labels, ...others }).length > 0) {
+    const { currency, labels = {}, velocity = [], ...others } = settings;
+    if (currency || velocity.length > 0 || Object.keys({ ...labels, ...others }).length > 0) {
       if (initialBalance !== 0n) throw new TypeError('an account with a currency or settings has no initialBalance: transfer it from an account with NO_FLOOR');
       const { index, repeated } = await this.#submitLeg(leg, { ...limits, txId: requestId }).catch((error: unknown) => {
         throw error instanceof AccountTakenError ? openedBefore(account, '') : error;
@@ -141,7 +148,7 @@ export class BankClient {
 
   /**
    * Close an account. With `sweepTo`, the same transaction first moves the balance to that account, and `legs[0].amount` says how much that was.
-   * Rejects with an `AccountNotEmptyError` if the balance is not 0 even then, and otherwise as `submit` does.
+   * Rejects with an `AccountNotEmptyError` if the balance is not 0 even then, or a hold is open, and otherwise as `submit` does.
    */
   async closeAccount(account: string, options: WriteOptions & { sweepTo?: string } = {}): Promise<SentTransaction> {
     const { sweepTo, timeoutMs, signal, ...id } = check.withFields('options', options, { ...WRITE_FIELDS, sweepTo: false });
@@ -166,18 +173,40 @@ export class BankClient {
     return (await this.#caller.call(LedgerService.method.listCurrencies, request, limits)).currencies.map(toCurrency);
   }
 
+  /** Close all days up to one such as '2026-11-30', in a transaction of one `legs.closePeriod`. Only an admin may, and it cannot be undone. */
+  async closePeriod(lastDay: string, options: WriteOptions = {}): Promise<SentTransaction> {
+    return this.#submitLeg(legs.closePeriod(lastDay), options);
+  }
+
+  /** The closed periods, the oldest first. */
+  async listClosedPeriods(options: ReadCallOptions = {}): Promise<ClosedPeriod[]> {
+    const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
+    const request = create(ListClosedPeriodsRequestSchema, { read: check.readOptions(read) });
+    return (await this.#caller.call(LedgerService.method.listClosedPeriods, request, limits)).periods.map(toClosedPeriod);
+  }
+
   /** The sum of some or all balances, for each currency, at one place in the log. */
   async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
     const { read, timeoutMs, signal } = check.withFields('conditions', conditions, SUM_FIELDS);
     const request = create(SumBalancesRequestSchema, { ...toSelection(conditions), read: check.readOptions(read) });
     const { sums, index } = await this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal });
     return {
-      sums: sums.map(({ currency, balance, accounts }) => {
+      sums: sums.map(({ currency, balance, accounts, held, incoming }) => {
         if (currency === undefined) throw unreadable('currency');
-        return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts) };
+        return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts), held: BigInt(held), incoming: BigInt(incoming) };
       }),
       index,
     };
+  }
+
+  /** The sums of `trialBalance`, without the accounts. */
+  async sumBalancesAt(conditions: PastConditions): Promise<PastSums> {
+    return sumBalancesAt(this.#caller, conditions);
+  }
+
+  /** The balances of all accounts at a past moment, and their sum for each currency. `timeoutMs` is for each page of 1000. */
+  async trialBalance(conditions: PastConditions): Promise<TrialBalance> {
+    return trialBalance(this.#caller, conditions);
   }
 
   /** One balance. Rejects with an `AccountNotFoundError`. */
@@ -187,7 +216,7 @@ export class BankClient {
     const found = await this.#caller.call(BankService.method.getBalance, request, limits);
     const { balance, index, ageMs } = found;
     if (balance === undefined) throw unreadable('balance');
-    return { balance, index, ageMs: Number(ageMs), ...inCurrency(found) };
+    return { balance, index, ageMs: Number(ageMs), ...inCurrency(found), ...reserved(balance, found) };
   }
 
   /** One account with its settings and its opening data. Rejects with an `AccountNotFoundError`. */
@@ -236,7 +265,7 @@ export class BankClient {
     const page = await this.#caller.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition });
     const accounts = page.accounts.map(toAccount);
     const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
-    return { accounts, more: page.more, nextAfter, index: page.index, ageMs: Number(page.ageMs) };
+    return { accounts, more: page.more, nextAfter, holdsIndex: page.holdsIndex, index: page.index, ageMs: Number(page.ageMs) };
   }
 
   /**
@@ -270,7 +299,7 @@ export class BankClient {
       withSuffix: true,
       read: check.readOptions(read),
     });
-    const hasNewCondition = [request.kinds, request.reference, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
+    const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
     const page = await this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition });
     const { transfers, nextPageToken, index, ageMs, balance } = page;
     return { transfers: transfers.map(toListed), nextPageToken, index, ageMs: Number(ageMs), balance };
@@ -331,7 +360,7 @@ export class BankClient {
    * ledger refused, and with an `OutcomeUnknownError` if the money may have moved: then call again with the same `txId`.
    */
   async transfer(transfer: TransferRequest, options: CallOptions = {}): Promise<SentTransfer> {
-    const asked = check.row(transfer);
+    const asked = check.row(transfer, this.#caller.idPrefix);
     const limits = check.withFields('options', options, CALL_FIELDS);
     if (needsTransaction(asked)) {
       const [result] = await sendTransfers(this.#caller, [asked], limits);
@@ -351,12 +380,12 @@ export class BankClient {
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
-    const rows = check.many('transfers', transfers, check.row);
+    const rows = check.many('transfers', transfers, (one: TransferRequest) => check.row(one, this.#caller.idPrefix));
     const limits = check.withFields('options', options, CALL_FIELDS);
     return inBatches(rows, () => 1, (batch) => sendTransfers(this.#caller, batch, limits), limits);
   }
 
-  /** The recorded transfer, also a refused one. `null`: nothing is recorded with this id as of now. Other rows are a `NotATransferError`. */
+  /** The recorded transfer or capture, also a refused one. `null`: nothing is recorded with this id as of now. Other rows are a `NotATransferError`. */
   async getTransferStatus(txId: string, options: ReadCallOptions = {}): Promise<RecordedTransfer | null> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetTransferStatusRequestSchema, { clientTxId: { id: check.text('txId', txId) }, read: check.readOptions(read) });
@@ -364,7 +393,7 @@ export class BankClient {
       const found = await this.#caller.call(BankService.method.getTransferStatus, request, limits);
       const { from, to, reversed, reversals, readIndex, ageMs } = found;
       if (from === undefined || to === undefined) throw unreadable('accounts');
-      const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found) }, found);
+      const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found), kind: found.hold ? 'capture' : 'transfer' }, found);
       return { ...transfer, reversed, reversals, readIndex, ageMs: Number(ageMs) };
     } catch (error) {
       if (error instanceof BankError && error.reason === 'TRANSFER_NOT_FOUND') return null;
@@ -378,7 +407,7 @@ export class BankClient {
    * Rejects as `transfer` does. The `leg` of a `TransferRefusedError` is the number of the leg that was refused, and its class says why.
    */
   async submit(transaction: TransactionRequest, options: CallOptions = {}): Promise<SentTransaction> {
-    const asked = checkTransaction(transaction);
+    const asked = checkTransaction(transaction, this.#caller.idPrefix);
     const result = (await sendTransactions(this.#caller, [asked], check.withFields('options', options, CALL_FIELDS)))[0]!;
     if (!result.ok) throw result.error;
     return result;
@@ -389,7 +418,7 @@ export class BankClient {
    * order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async submitMany(transactions: Iterable<TransactionRequest>, options: CallOptions = {}): Promise<TransactionResult[]> {
-    const asked = check.many('transactions', transactions, checkTransaction);
+    const asked = check.many('transactions', transactions, (one: TransactionRequest) => checkTransaction(one, this.#caller.idPrefix));
     const limits = check.withFields('options', options, CALL_FIELDS);
     return inBatches(asked, (one) => one.legs.length, (batch) => sendTransactions(this.#caller, batch, limits), limits);
   }
@@ -405,7 +434,7 @@ export class BankClient {
   }
 
   /**
-   * Pay back what is left of each transfer of the transaction `original`, last first, in one transaction. Other kinds of legs are not undone.
+   * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction. Other kinds of legs are not undone.
    *
    * Rejects with an `InvalidReversalError` if nothing is left, with an `AccountNotFoundError` if no transaction has that id, and as `submit` does.
    */
@@ -419,6 +448,55 @@ export class BankClient {
     }
     const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
     return this.submit({ ...fields, legs: reversingLegs(first, sent) }, left());
+  }
+
+  /**
+   * Reserve money, and return the hold, whose id is the `txId`. A repeated call returns it as it was placed, even if it has ended since. With
+   * `upTo`, its `amount` says how much was reserved, and its state is 'empty' if that is nothing. It rejects as `submit` does.
+   */
+  async hold(request: Alone<HoldFields>, options: CallOptions = {}): Promise<PlacedHold> {
+    const { legs: [row], repeated } = await this.submit(alone(request, legs.hold), options);
+    return toPlaced({ ...row!, repeated });
+  }
+
+  /**
+   * Move money that a hold has reserved: `amount`, or all that is held. A hold that is given by its id costs a read. A repeated `txId` gets the
+   * first answer, even after the hold has ended. Rejects with a `HoldNotOpenError`, `HoldExceededError` or `HoldNotFoundError`, and as `submit` does.
+   */
+  async capture(hold: HoldName | string, request: Alone<CaptureFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
+    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.capture(named, fields)));
+  }
+
+  /** Give `amount` of a hold back to its source, or all that is held. `released` says how much it was. Otherwise it works like `capture`. */
+  async release(hold: HoldName | string, request: Alone<ReleaseFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
+    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.release(named, fields)));
+  }
+
+  /** A hold with its rows, whether it is open, has ended or was refused. `null`: no hold has this id as of now. */
+  async getHold(id: string, options: ReadCallOptions = {}): Promise<RecordedHold | null> {
+    return readHold(this.#caller, id, options).catch((error: unknown) => (error instanceof HoldNotFoundError ? null : Promise.reject(error)));
+  }
+
+  /** The holds that have not ended, in the order of their ids. Each page of 1000 is of its own moment, and has `timeoutMs`. */
+  async *listHolds(conditions: HoldConditions = {}): AsyncGenerator<Hold, void, void> {
+    let { after = '' } = check.withFields('conditions', conditions, HOLDS_FIELDS);
+    do {
+      const page = await this.getHoldsPage({ ...conditions, after, limit: PAGE_SIZE });
+      yield* page.holds;
+      after = page.nextAfter;
+    } while (after !== '');
+  }
+
+  /** One page of `listHolds`: `limit` holds at most, 100 without it. For the next page, pass `nextAfter` as `after`. */
+  async getHoldsPage(conditions: HoldConditions & { limit?: number | undefined } = {}): Promise<HoldsPage> {
+    return readHoldsPage(this.#caller, conditions);
+  }
+
+  async #changeHold(hold: HoldName | string, options: CallOptions, transaction: (hold: HoldName) => TransactionRequest): Promise<SentTransfer> {
+    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
+    const named = typeof hold === 'string' ? await readHold(this.#caller, hold, left()) : hold;
+    const { legs: [row], repeated } = await this.submit(transaction(named), left());
+    return { ...row!, repeated };
   }
 
   async #getTransaction(txId: string, options: ReadCallOptions): Promise<RecordedTransaction> {

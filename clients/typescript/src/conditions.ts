@@ -55,11 +55,13 @@ export interface TransferConditions extends ReadCallOptions {
   text?: string | undefined;
   /** Exactly this reference. */
   reference?: string;
+  /** Sent by the caller of this name. */
+  caller?: string;
   /** With a value date on this day or later, as in '2026-11-30'. */
   valueDateMin?: string | undefined;
   /** With a value date on this day or earlier. */
   valueDateMax?: string | undefined;
-  /** Rows of these kinds, in place of transfers. */
+  /** Rows of these kinds, in place of transfers and captures. */
   kinds?: readonly RowKind[] | undefined;
   /** The oldest come first without it. */
   newestFirst?: boolean | undefined;
@@ -70,20 +72,20 @@ export interface ChangeConditions extends ReadCallOptions {
   account?: string;
   /** The `position` of the last change that the program has handled. "0" is before the first one. Without it, what comes from now on. */
   after?: string;
-  /** Besides opened accounts, rows of these kinds in place of transfers. */
+  /** Besides opened accounts, rows of these kinds in place of transfers and captures. */
   kinds?: readonly RowKind[] | undefined;
 }
 
 export const READ_FIELDS: check.Fields<ReadCallOptions> = { ...CALL_FIELDS, read: true };
 export const WRITE_FIELDS: check.Fields<WriteOptions> = { ...CALL_FIELDS, txId: false };
 export const CREATE_FIELDS: check.Fields<CreateAccountOptions> = {
-  ...CALL_FIELDS, initialBalance: false, requestId: false, currency: false, floor: false, ceiling: false, state: false, labels: false,
+  ...CALL_FIELDS, initialBalance: false, requestId: false, currency: false, floor: false, ceiling: false, state: false, labels: false, velocity: false,
 };
 export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix: false, labels: false, system: true };
 export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...SUM_FIELDS, after: false };
 export const TRANSFERS_FIELDS: check.Fields<TransferConditions> = {
   ...READ_FIELDS, account: false, since: true, until: true, untilIndex: true, statuses: true, text: true, newestFirst: true,
-  reference: false, valueDateMin: true, valueDateMax: true, kinds: true,
+  reference: false, caller: false, valueDateMin: true, valueDateMax: true, kinds: true,
 };
 export const CHANGES_FIELDS: check.Fields<ChangeConditions> = { ...READ_FIELDS, account: false, after: false, kinds: true };
 export const ACCOUNTS_PAGE_FIELDS = { ...ACCOUNTS_FIELDS, limit: true, atIndex: true };
@@ -93,7 +95,7 @@ export const CHANGES_PAGE_FIELDS = { ...CHANGES_FIELDS, limit: true, waitMs: tru
 /** The conditions as the request has them. */
 export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) {
   const { account, since, until, untilIndex = 0n, statuses = [], text = '', newestFirst = false } = which;
-  const { reference = '', valueDateMin = '', valueDateMax = '' } = which;
+  const { reference = '', caller = '', valueDateMin = '', valueDateMax = '' } = which;
   const untilNs = until === undefined ? 0n : check.timeNs('until', until);
   return {
     ...(account !== undefined && { account: { id: check.text('account', account) } }),
@@ -104,6 +106,7 @@ export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) 
     text: check.text('text', text),
     newestFirst: check.flag('newestFirst', newestFirst),
     reference: check.text('reference', reference),
+    caller: check.text('caller', caller),
     valueDateMin: check.day('valueDateMin', valueDateMin),
     valueDateMax: check.day('valueDateMax', valueDateMax),
     kinds: toKinds(which.kinds),

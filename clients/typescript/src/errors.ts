@@ -4,6 +4,7 @@ import { fromBinary } from '@bufbuild/protobuf';
 import { anyUnpack } from '@bufbuild/protobuf/wkt';
 import { status, type ServiceError } from '@grpc/grpc-js';
 import { ErrorInfoSchema, RetryInfoSchema, StatusSchema } from './pb/error_details_pb.js';
+import type { Limit, LimitUse } from './velocity.js';
 
 /** The name of a gRPC status, such as `'UNAVAILABLE'`. */
 export type Code = keyof typeof status;
@@ -43,6 +44,9 @@ export class InvalidArgumentError extends BankError {}
 /** The account does not exist. */
 export class AccountNotFoundError extends BankError {}
 
+/** No hold has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFoundError`. */
+export class HoldNotFoundError extends AccountNotFoundError {}
+
 /** The account was opened before, by another request. */
 export class AccountExistsError extends BankError {}
 
@@ -64,7 +68,7 @@ export class TransferRefusedError extends BankError {
 
 /** The source had less than the amount. */
 export class InsufficientFundsError extends TransferRefusedError {
-  /** What the source had above its floor, in minor units. */
+  /** What the source had above its floor and its open holds, in minor units. A tenant gets 0 for an account of others. */
   get available(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }
@@ -97,7 +101,7 @@ export class AccountFrozenError extends LimitExceededError {}
 
 /** The target would have passed its ceiling. */
 export class CeilingExceededError extends LimitExceededError {
-  /** What the target could still have taken, in minor units. */
+  /** What the target could still have taken, in minor units. A tenant gets 0 for an account of others. */
   get room(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }
@@ -117,7 +121,7 @@ export class OtherLegRefusedError extends LimitExceededError {}
 /** An `open` leg named an account that exists. */
 export class AccountTakenError extends LimitExceededError {}
 
-/** An account was to be closed, and its balance is not 0. */
+/** An account was to be closed, and its balance is not 0, or a hold from or to it has not ended. */
 export class AccountNotEmptyError extends LimitExceededError {}
 
 /** An account would have had more than 16 labels, or more than 512 bytes of them. */
@@ -131,6 +135,45 @@ export class CurrencyExistsError extends LimitExceededError {}
 
 /** The bank has 1000 currencies, which is the limit. */
 export class TooManyCurrenciesError extends LimitExceededError {}
+
+/** The hold has ended, is due, was never placed, or has other accounts. `getHold` says which. */
+export class HoldNotOpenError extends LimitExceededError {}
+
+/** The hold had less left than the amount. It is still open. */
+export class HoldExceededError extends LimitExceededError {
+  /** What was left, in minor units. */
+  get held(): bigint {
+    return BigInt(this.metadata['available'] ?? 0);
+  }
+}
+
+/** The bank has 1,000,000 open holds, or it has 900,000 and this caller has 1000 or more of them. */
+export class TooManyHoldsError extends LimitExceededError {}
+
+/** 100 captures and releases have left this hold open, which is the limit. The next one must end it. */
+export class TooManyHoldPartsError extends LimitExceededError {}
+
+/** The value date is in a period that is closed. Send it with a later value date, under a new id. */
+export class PeriodClosedError extends LimitExceededError {}
+
+/** The day that was to be closed had not ended in every time zone. It has at noon of the next day, in UTC. */
+export class PeriodNotOverError extends LimitExceededError {}
+
+/** A velocity limit of one of the two accounts refused. */
+export class VelocityExceededError extends LimitExceededError {
+  /** The one that has the limit. A tenant gets no name for an account of others, and `exceeded` then means nothing. */
+  get account(): string {
+    return this.metadata['account'] ?? '';
+  }
+
+  /** The limit, what was used of it, and when it starts again. */
+  get exceeded(): LimitUse {
+    const { direction, period, limit_amount, limit_count, utc_offset_minutes = 0, used_amount = 0, used_count = 0, resets_ns = 0 } = this.metadata;
+    const figures = { ...(limit_amount && { amount: BigInt(limit_amount) }), ...(limit_count && { count: BigInt(limit_count) }) };
+    const limit = { direction, period, ...figures, utcOffsetMinutes: Number(utc_offset_minutes) } as Limit;
+    return { limit, amount: BigInt(used_amount), count: BigInt(used_count), resetsAt: new Date(Number(BigInt(resets_ns) / 1_000_000n)) };
+  }
+}
 
 /** The id is recorded, but for a transaction of several legs or another kind of leg. `getTransaction` reads it. */
 export class NotATransferError extends BankError {}
@@ -174,6 +217,7 @@ const CLASS_BY_REASON: Readonly<Record<string, typeof BankError>> = {
   INVALID_REVERSAL: InvalidReversalError,
   LIMIT_EXCEEDED: LimitExceededError,
   NOT_A_TRANSFER: NotATransferError,
+  HOLD_NOT_FOUND: HoldNotFoundError,
 };
 // The further reasons of a recorded row.
 const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
@@ -189,6 +233,13 @@ const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
   UNKNOWN_CURRENCY: UnknownCurrencyError,
   CURRENCY_EXISTS: CurrencyExistsError,
   TOO_MANY_CURRENCIES: TooManyCurrenciesError,
+  HOLD_NOT_OPEN: HoldNotOpenError,
+  HOLD_EXCEEDED: HoldExceededError,
+  TOO_MANY_HOLDS: TooManyHoldsError,
+  TOO_MANY_HOLD_PARTS: TooManyHoldPartsError,
+  VELOCITY_EXCEEDED: VelocityExceededError,
+  PERIOD_CLOSED: PeriodClosedError,
+  PERIOD_NOT_OVER: PeriodNotOverError,
 };
 const CLASS_BY_CODE: Partial<Record<Code, typeof BankError>> = {
   INVALID_ARGUMENT: InvalidArgumentError,

@@ -17,6 +17,9 @@ export {
   CurrencyExistsError,
   CurrencyMismatchError,
   DeadlineExceededError,
+  HoldExceededError,
+  HoldNotFoundError,
+  HoldNotOpenError,
   IdConflictError,
   InsufficientFundsError,
   InvalidAccountError,
@@ -28,14 +31,21 @@ export {
   OtherLegRefusedError,
   OutcomeUnknownError,
   OverloadedError,
+  PeriodClosedError,
+  PeriodNotOverError,
   TooManyCurrenciesError,
+  TooManyHoldPartsError,
+  TooManyHoldsError,
   TooManyLabelsError,
   TransferRefusedError,
   UnavailableError,
   UnknownCurrencyError,
+  VelocityExceededError,
   type Code,
 } from './errors.js';
-export { legs, type CheckFields, type CurrencyFields, type Leg, type OpenFields, type TransferFields, type UpdateFields } from './legs.js';
+export type { Hold, HoldConditions, HoldsPage, HoldState, PlacedHold, RecordedHold } from './holds.js';
+export { legs, NEVER } from './legs.js';
+export type { CaptureFields, CheckFields, CurrencyFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
 export type { BankClientOptions, CallOptions } from './options.js';
 export type {
   Account,
@@ -46,6 +56,7 @@ export type {
   BalanceSum,
   Change,
   ChangesPage,
+  ClosedPeriod,
   Currency,
   Labels,
   ListedTransfer,
@@ -62,3 +73,5 @@ export type {
 } from './results.js';
 export { NO_CEILING, NO_FLOOR, ROW_KINDS } from './results.js';
 export type { RecordedTransaction, SentTransaction, Transaction, TransactionRequest, TransactionResult } from './transactions.js';
+export type { PastAccount, PastConditions, PastSum, PastSums, TrialBalance } from './trial_balance.js';
+export type { Limit, LimitUse } from './velocity.js';

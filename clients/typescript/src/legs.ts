@@ -3,7 +3,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
 import type { LegSchema } from './pb/bankd/pb/ledger_pb.js';
-import { ACCOUNT_STATES, type AccountState, type Labels } from './results.js';
+import { ACCOUNT_STATES, EXPIRES_IN_MS_DEFAULT, type AccountState, type Labels } from './results.js';
+import { checkLimits, type Limit } from './velocity.js';
+
+/** The `expiresInMs` of a hold that does not expire. */
+export const NEVER = 'never';
+
+const EXPIRES_IN_MS_MAX = 3660 * 86_400_000;
 
 /** A leg without these gets those of its transaction. */
 export interface Notes {
@@ -24,11 +30,39 @@ export interface TransferFields extends Notes {
   currency?: string;
   /** The `txId` of an earlier transfer or leg, whose money this one returns, or a part of it. */
   reverses?: string;
-  /** Move what the source has above its floor, at most `amount`. If that is nothing, the leg succeeds as a row of the kind 'empty'. */
+  /** Move what the source has available and its limits allow, at most `amount`. If that is nothing, the leg succeeds as a row of the kind 'empty'. */
   upTo?: boolean;
   /** With `upTo`, take only the balance above 0, even if the floor is lower. */
   sweep?: boolean;
-  /** Skip the floor, the ceiling and a freeze, as for a chargeback. It needs the role of a manager. */
+  /** Skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. It needs the role of a manager. */
+  force?: boolean;
+}
+
+export interface HoldFields extends Omit<TransferFields, 'reverses' | 'sweep' | 'upTo'> {
+  /** When the ledger releases what is left: after 7 days without it, at most 3660, or `NEVER`. It is rounded up. */
+  expiresInMs?: number | typeof NEVER;
+  /** Reserve what the source has available and its limits allow, at most `amount`. If that is nothing, the leg succeeds and no hold opens. */
+  upTo?: boolean;
+}
+
+/** What a capture and a release must say about their hold. A `Hold` has all of it. */
+export interface HoldName {
+  readonly id: string;
+  readonly from: string;
+  readonly to: string;
+  /** Without it the default currency. */
+  readonly currency?: string;
+}
+
+export interface ReleaseFields extends Notes {
+  /** In minor units, 1 or more. If the field is left out, all that is still held. */
+  amount?: bigint;
+}
+
+export interface CaptureFields extends ReleaseFields {
+  /** With `false` the hold keeps what is left, for further captures. Otherwise that is released, and the hold ends. */
+  final?: boolean;
+  /** Skip a freeze. It needs the role of a manager. */
   force?: boolean;
 }
 
@@ -40,6 +74,8 @@ export interface Settings<Value = string> {
   state?: AccountState;
   /** At most 16 pairs and 512 bytes. They stay in the history forever. */
   labels?: Labels<Value>;
+  /** At most 4 limits. They replace all that it has, and `[]` removes them. */
+  velocity?: readonly Limit[];
 }
 
 export interface OpenFields extends Settings, Notes {
@@ -52,7 +88,7 @@ export interface OpenFields extends Settings, Notes {
 /** What is left out stays as it is. The value `null` or '' removes a label. */
 export interface UpdateFields extends Settings<string | null>, Notes {}
 
-/** The limits are included. What is available is the balance above the floor. */
+/** The limits are included. What is available is the balance above the floor, less what is held. */
 export interface CheckFields extends Notes {
   balanceMin?: bigint;
   balanceMax?: bigint;
@@ -67,30 +103,39 @@ export interface CurrencyFields extends Notes {
   isDefault?: boolean;
 }
 
+type OfHold = { hold: string } & Omit<HoldName, 'id'>;
+
 /** One step of a transaction. */
 export type Leg =
   | Readonly<{ kind: 'transfer' } & TransferFields>
+  | Readonly<{ kind: 'hold' } & HoldFields>
+  | Readonly<{ kind: 'capture' } & OfHold & CaptureFields>
+  | Readonly<{ kind: 'release' } & OfHold & ReleaseFields>
   | Readonly<{ kind: 'open'; account: string } & OpenFields>
   | Readonly<{ kind: 'update'; account: string } & UpdateFields>
   | Readonly<{ kind: 'check'; account: string } & CheckFields>
-  | Readonly<{ kind: 'currency'; currency: string } & CurrencyFields>;
+  | Readonly<{ kind: 'currency'; currency: string } & CurrencyFields>
+  | Readonly<{ kind: 'close_period'; lastDay: string } & Notes>;
 
 type Rule = (name: string, value: unknown) => unknown;
 
 const NOTES = { memo: check.text, reference: check.text, valueDate: check.day };
-const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES) };
+const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES), velocity: checkLimits };
+const MONEY = { from: check.text, to: check.text, amount: check.money, currency: check.text };
 const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
-  transfer: {
-    from: check.text, to: check.text, amount: check.money, currency: check.text, reverses: check.text,
-    upTo: check.flag, sweep: check.flag, force: check.flag,
-  },
+  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, force: check.flag },
+  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag },
+  capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag },
+  release: { hold: check.text, ...MONEY },
   open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag },
   update: { account: check.text, ...SETTINGS, labels: (name, value) => check.labels(name, value, true) },
   check: { account: check.text, balanceMin: check.money, balanceMax: check.money, availableMin: check.money, availableMax: check.money },
   currency: { currency: check.text, exponent: (name, value) => check.whole(name, value, 0, 9), isDefault: check.flag },
+  close_period: { lastDay: check.day },
 };
 const REQUIRED: Readonly<Record<Leg['kind'], readonly string[]>> = {
   transfer: ['from', 'to', 'amount'], open: ['account'], update: ['account'], check: ['account'], currency: ['currency', 'exponent'],
+  hold: ['from', 'to', 'amount'], capture: ['hold', 'from', 'to'], release: ['hold', 'from', 'to'], close_period: ['lastDay'],
 };
 const kindOf = check.oneOf(Object.keys(RULES) as Leg['kind'][]);
 
@@ -98,6 +143,12 @@ const kindOf = check.oneOf(Object.keys(RULES) as Leg['kind'][]);
 export const legs = {
   /** Move money between two accounts. */
   transfer: (fields: TransferFields): Leg => make('transfer', fields, {}),
+  /** Reserve money of one account for another. The id of this leg is the id of the hold. */
+  hold: (fields: HoldFields): Leg => make('hold', fields, {}),
+  /** Move money that a hold has reserved. It cannot fail for funds or for a limit. */
+  capture: (hold: HoldName, fields: CaptureFields = {}): Leg => ofHold('capture', hold, fields),
+  /** Give reserved money back to the source. The hold ends if nothing is left. */
+  release: (hold: HoldName, fields: ReleaseFields = {}): Leg => ofHold('release', hold, fields),
   /** Open an account with the balance 0. */
   open: (account: string, fields: OpenFields = {}): Leg => make('open', fields, { account }),
   /** Change the settings that are named. */
@@ -106,10 +157,28 @@ export const legs = {
   check: (account: string, fields: CheckFields): Leg => make('check', fields, { account }),
   /** Add a currency. Its code has 2 to 12 capital letters and digits. If the bank has exactly this one, nothing changes. */
   currency: (currency: string, fields: CurrencyFields): Leg => make('currency', fields, { currency }),
+  /** Close all days up to one such as '2026-11-30', forever: no later leg may have a value date on one of them. */
+  closePeriod: (lastDay: string, notes: Notes = {}): Leg => make('close_period', notes, { lastDay }),
 };
 
 function make(kind: Leg['kind'], fields: object, named: object): Leg {
   return checkLeg({ ...check.object('the fields of a leg', fields), ...named, kind } as Leg);
+}
+
+function ofHold(kind: 'capture' | 'release', hold: HoldName, fields: object): Leg {
+  if (typeof hold === 'string') throw new TypeError('a leg needs the hold with its accounts, not only its id: pass { id, from, to }, or what getHold returns');
+  const { id, from, to, currency = '' } = check.object('the hold', hold);
+  const named = { hold: id, from, to, currency };
+  const taken = Object.keys(check.object('the fields of a leg', fields)).find((name) => name in named);
+  if (taken !== undefined) throw new TypeError(`a ${kind} takes "${taken}" from its hold: leave the field out`);
+  return make(kind, fields, named);
+}
+
+function lifetime(name: string, value: unknown): number | typeof NEVER {
+  if (value === NEVER) return value;
+  if (typeof value !== 'number') throw new TypeError(`${name} must be a number of milliseconds or NEVER, not ${check.shown(value)}`);
+  if (!(value > 0 && value <= EXPIRES_IN_MS_MAX)) throw new RangeError(`${name} must be more than 0 and at most 3660 days, or NEVER, not ${value}`);
+  return Math.ceil(value);
 }
 
 /** Returns a checked copy. Only notes may be `undefined`: elsewhere money depends on the field. */
@@ -123,13 +192,22 @@ export function checkLeg(leg: Leg): Leg {
     const value = (fields as Record<string, unknown>)[name];
     if (value !== undefined || !Object.hasOwn(NOTES, name)) checked[name] = rules[name]!(name, value);
   }
+  if (checked['final'] === false && !('amount' in checked)) throw new TypeError('final: false needs an amount: a capture of all leaves nothing to keep open');
   return checked as Leg;
 }
 
 /** A checked leg as the request has it. */
 export function toMessage(leg: Leg): MessageInitShape<typeof LegSchema> {
   const { kind, memo = '', reference = '', valueDate = '', ...fields } = leg;
-  const { from: source, to: target, labels: accountLabels, ...same } = fields as Partial<TransferFields & Settings>;
-  const value = kind === 'transfer' ? { ...same, source, target } : { ...same, accountLabels };
-  return { memo, reference, valueDate, kind: { case: kind, value } } as MessageInitShape<typeof LegSchema>;
+  const { from: source, to: target, labels: accountLabels, velocity, expiresInMs, final, ...same } = fields as Partial<HoldFields & CaptureFields & Settings>;
+  const value = {
+    ...same,
+    ...(source === undefined ? { accountLabels } : { source, target }),
+    ...('hold' in same && { rest: same.amount === undefined, keepOpen: final === false }),
+    ...(expiresInMs === NEVER && { neverExpires: true }),
+    // A retry is compared as it was sent, so the default has one form only, the same as in the Python client.
+    ...(typeof expiresInMs === 'number' && expiresInMs !== EXPIRES_IN_MS_DEFAULT && { expiresInMs: BigInt(expiresInMs) }),
+    ...(velocity && (kind === 'update' || velocity.length > 0) && { velocity: { limits: velocity } }),
+  };
+  return { memo, reference, valueDate, kind: { case: kind === 'close_period' ? 'closePeriod' : kind, value } } as MessageInitShape<typeof LegSchema>;
 }

@@ -1,6 +1,6 @@
 /** What a client and its calls are made with, checked. */
 
-import { shown, text, withFields, type Fields } from './arguments.js';
+import { newId, shown, text, withFields, type Fields } from './arguments.js';
 import type { Tls } from './tls.js';
 
 export interface BankClientOptions {
@@ -10,6 +10,8 @@ export interface BankClientOptions {
   tls?: boolean | { ca: string | Buffer } | undefined;
   /** The token that `bankd token add` prints, or a function that returns the current one. */
   token?: string | (() => string) | undefined;
+  /** What every id that the client makes begins with, at most 64 bytes: for a token that allows only such ids. Your own ids are sent as they are. */
+  idPrefix?: string | undefined;
 }
 
 export interface CallOptions {
@@ -20,10 +22,11 @@ export interface CallOptions {
 }
 
 export const CALL_FIELDS: Fields<CallOptions> = { timeoutMs: true, signal: true };
-export const CLIENT_FIELDS: Fields<BankClientOptions> = { timeoutMs: true, tls: true, token: true };
+export const CLIENT_FIELDS: Fields<BankClientOptions> = { timeoutMs: true, tls: true, token: true, idPrefix: true };
 export const TIMEOUT_MS = 5000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1; // of a timer in Node.js; a longer one would fire at once
 const PORT = 50051;
+const ID_PREFIX_BYTES_MAX = 64; // half of an id; the rest holds a UUID, and the number of a leg
 
 /** Addresses as host:port, each once. Throws a TypeError. */
 export function parseAddresses(addresses: string | readonly string[]): string[] {
@@ -47,6 +50,14 @@ function parseAddress(text: string): string {
 export function parseTimeout(timeoutMs: number): number {
   if (typeof timeoutMs !== 'number' || !(timeoutMs > 0)) throw new TypeError(`timeoutMs must be a number above 0, not ${shown(timeoutMs)}`);
   return Math.min(timeoutMs, TIMEOUT_MS_MAX);
+}
+
+export function parseIdPrefix(value: unknown): string {
+  const prefix = newId('idPrefix', value);
+  if (Buffer.byteLength(prefix) > ID_PREFIX_BYTES_MAX || /\p{Cc}/u.test(prefix)) {
+    throw new RangeError(`idPrefix must be at most ${ID_PREFIX_BYTES_MAX} bytes of UTF-8 without control characters, not ${shown(prefix)}`);
+  }
+  return prefix;
 }
 
 /** Anything else would fail when the call is under way already. */

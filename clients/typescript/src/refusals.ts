@@ -2,19 +2,22 @@
 
 import { outcomeUnknown, toError, type BankError } from './errors.js';
 import type { Transfer } from './results.js';
+import type { LimitUse } from './velocity.js';
 
-const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED'];
+const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED', 'HOLD_EXCEEDED'];
 
 /** The error of a row that did not take effect. If its transaction has several legs, it names the leg. */
 export function refusalOf(row: Transfer): BankError {
-  const { from, to, amount, reason, available, missing, leg } = row;
+  const { from, to, reason, available, missing, leg, hold, exceeded } = row;
   const txId = leg === 0 ? row.txId : row.txId.replace(/#\d+$/, '');
   if (reason === undefined) return outcomeUnknown('the answer has no status that this client knows', undefined, { client_tx_id: txId });
   const metadata = {
     client_tx_id: txId,
     ...(to ? { from, to } : from && { account: from }),
-    ...(WITH_NEEDED.includes(reason) && { available: String(available ?? 0n), needed: String(amount) }),
-    ...(reason === 'CHECK_FAILED' && { available: String(available ?? 0n) }),
+    ...(WITH_NEEDED.includes(reason) && { needed: String(needed(row)) }),
+    ...(hold && { hold }),
+    ...(exceeded && limitMetadata(row, exceeded)),
+    ...(available !== undefined && { available: String(available) }),
     ...(missing.length > 0 && { missing: missing.join(',') }),
     ...(leg > 0 && { leg: String(leg) }),
   };
@@ -34,12 +37,44 @@ function place(leg: number, legs: number): string {
   return leg === 0 ? '' : `leg ${leg} of ${legs}: `;
 }
 
-function cause({ from, to, amount, reverses, currency, reason, available = 0n, missing, settings }: Transfer): string {
+/** The amount that a refused row named. A hold and a release have it in `asked`. */
+function needed({ amount, asked }: Transfer): bigint {
+  return amount || asked;
+}
+
+function limitMetadata(row: Transfer, { limit, amount, count, resetsAt }: LimitUse): Record<string, string> {
+  const told = {
+    account: limit.direction === 'out' ? row.from : row.to, direction: limit.direction, period: limit.period, limit_amount: limit.amount,
+    limit_count: limit.count, utc_offset_minutes: limit.utcOffsetMinutes, used_amount: amount, used_count: count, needed: needed(row),
+    resets_ns: BigInt(resetsAt.getTime()) * 1_000_000n,
+  };
+  return Object.fromEntries(Object.entries(told).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])));
+}
+
+function limitCause(row: Transfer, { limit, amount, count, resetsAt }: LimitUse, unit: string): string {
+  const [account, way] = limit.direction === 'out' ? [row.from, 'outgoing'] : [row.to, 'incoming'];
+  const used =
+    limit.amount === undefined || (limit.count !== undefined && count >= limit.count)
+      ? `${count} of its limit of ${limit.count} ${way} payments a ${limit.period}`
+      : `${amount} of its ${way} limit of ${limit.amount} a ${limit.period}, ${needed(row)} needed ${unit}`;
+  return `${account} had used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
+}
+
+function cause(row: Transfer): string {
+  const { from, to, reverses, currency, reason, available = 0n, missing, settings, hold, exceeded } = row;
+  const amount = needed(row);
   const either = to ? `${from} or ${to}` : from;
   const unit = currency ? `(minor units of ${currency})` : '(minor units)';
+  if (exceeded !== undefined) return limitCause(row, exceeded, unit);
+  if (row.available === undefined) {
+    // A tenant gets no figures of other accounts.
+    if (reason === 'INSUFFICIENT_FUNDS') return `${from} had less than the ${amount} needed ${unit}`;
+    if (reason === 'CEILING_EXCEEDED') return `${to} had no room for ${amount} below its ceiling ${unit}`;
+    if (reason === 'VELOCITY_EXCEEDED') return `a velocity limit of ${either} refused`;
+  }
   switch (reason) {
     case 'INSUFFICIENT_FUNDS':
-      return `${from} had ${available}, ${amount} needed ${unit}`;
+      return `${from} had ${available}${row.kind === 'hold' ? ' that no other hold had reserved' : ''}, ${amount} needed ${unit}`;
     case 'INVALID_ACCOUNT':
       return `${missing.join(' and ') || either} did not exist`;
     case 'LIMIT_EXCEEDED':
@@ -61,7 +96,7 @@ function cause({ from, to, amount, reverses, currency, reason, available = 0n, m
     case 'ACCOUNT_EXISTS':
       return `${from} existed already${settings.existOk ? ', with another currency' : ''}`;
     case 'ACCOUNT_NOT_EMPTY':
-      return `${from} could not be closed, because its balance was not 0`;
+      return `${from} could not be closed, because its balance was not 0, or it had an open hold`;
     case 'TOO_MANY_LABELS':
       return `${from} would have had more than 16 labels, or more than 512 bytes of them`;
     case 'UNKNOWN_CURRENCY':
@@ -70,6 +105,18 @@ function cause({ from, to, amount, reverses, currency, reason, available = 0n, m
       return `the bank had ${currency} already with other settings, or its default currency had another code`;
     case 'TOO_MANY_CURRENCIES':
       return 'the bank had 1000 currencies already, which is the limit';
+    case 'HOLD_NOT_OPEN':
+      return `hold ${hold} was not open (it had ended or expired, was never placed, or has other accounts)`;
+    case 'HOLD_EXCEEDED':
+      return `hold ${hold} had ${available} left, ${amount} needed ${unit}`;
+    case 'TOO_MANY_HOLDS':
+      return 'the bank had its limit of 1000000 open holds, or 900000 of which this caller had 1000 or more (capture or release some)';
+    case 'TOO_MANY_HOLD_PARTS':
+      return `hold ${hold} had 100 partial captures and releases already, which is the limit (the next one must end it)`;
+    case 'PERIOD_CLOSED':
+      return `the value date ${row.valueDate} was in a closed period (use a later one, and a new id)`;
+    case 'PERIOD_NOT_OVER':
+      return `${settings.lastDay} had not ended in every time zone (it has at 12:00 UTC of the next day)`;
     default:
       return `the ledger refused it: ${reason}`;
   }

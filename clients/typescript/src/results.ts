@@ -1,20 +1,25 @@
 /** What calls return. Amounts are bigints of the minor unit: 30.00 is `30_00n`. An `index` is the place in the ledger's log. */
 
 import type { BankError } from './errors.js';
-import type { CheckFields, CurrencyFields, OpenFields, Notes, TransferFields } from './legs.js';
-import { TransferStatus as Status, type GetTransferStatusResponse } from './pb/bankd/pb/bank_pb.js';
+import type { CheckFields, CurrencyFields, HoldFields, OpenFields, Notes, TransferFields } from './legs.js';
+import { TransferStatus as Status, type GetTransferStatusResponse, type VelocityUse } from './pb/bankd/pb/bank_pb.js';
 import type { Account as AccountMessage, Change as ChangeMessage, Currency as CurrencyMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
 import { refusalOf } from './refusals.js';
+import { toLimit, toUse, type LimitUse } from './velocity.js';
 
 /** The floor of an external account, through which money enters and leaves the bank. */
 export const NO_FLOOR = -(2n ** 63n);
 export const NO_CEILING = 2n ** 63n - 1n;
+export const EXPIRES_IN_MS_DEFAULT = 7 * 86_400_000;
 
 export const ACCOUNT_STATES = ['open', 'no-debits', 'no-credits', 'frozen', 'closed'] as const;
 export type AccountState = (typeof ACCOUNT_STATES)[number];
 
-/** The kinds of legs, 'transaction' for the row before several legs, and 'empty' for a transfer with `upTo` that found nothing to move. */
-export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty'] as const;
+/**
+ * The kinds of legs, 'transaction' for the row before several legs, 'empty' for a transfer with `upTo` that found nothing to move, and 'expire'
+ * for the end of a hold that was due.
+ */
+export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty', 'hold', 'capture', 'release', 'expire', 'close_period'] as const;
 export type RowKind = (typeof ROW_KINDS)[number];
 
 export type Labels<Value = string> = Readonly<Record<string, Value>>;
@@ -23,7 +28,8 @@ export type Labels<Value = string> = Readonly<Record<string, Value>>;
 export type Reason =
   | 'OK' | 'INSUFFICIENT_FUNDS' | 'INVALID_ACCOUNT' | 'LIMIT_EXCEEDED' | 'INVALID_REVERSAL' | 'ACCOUNT_CLOSED' | 'CURRENCY_MISMATCH'
   | 'ACCOUNT_FROZEN' | 'CEILING_EXCEEDED' | 'OTHER_LEG_REFUSED' | 'CHECK_FAILED' | 'ACCOUNT_EXISTS' | 'ACCOUNT_NOT_EMPTY' | 'TOO_MANY_LABELS'
-  | 'UNKNOWN_CURRENCY' | 'CURRENCY_EXISTS' | 'TOO_MANY_CURRENCIES';
+  | 'UNKNOWN_CURRENCY' | 'CURRENCY_EXISTS' | 'TOO_MANY_CURRENCIES' | 'HOLD_NOT_OPEN' | 'HOLD_EXCEEDED' | 'TOO_MANY_HOLDS'
+  | 'TOO_MANY_HOLD_PARTS' | 'VELOCITY_EXCEEDED' | 'PERIOD_CLOSED' | 'PERIOD_NOT_OVER';
 
 export interface Currency {
   /** Empty for the default currency while that has none. */
@@ -31,6 +37,13 @@ export interface Currency {
   /** Its decimals: 1250n with the exponent 2 is 12.50. */
   readonly exponent: number;
   readonly isDefault: boolean;
+}
+
+/** All days up to `lastDay` are closed since the log entry with this index and time. */
+export interface ClosedPeriod {
+  readonly lastDay: string;
+  readonly index: bigint;
+  readonly time: Date;
 }
 
 /** The currency of the amounts beside it. */
@@ -47,8 +60,9 @@ export interface InCurrency {
  */
 export type TransferStatus = keyof typeof Status;
 
-/** A transfer as the ledger recorded it. Rows of another `kind` come only as legs of a transaction, or on request. */
+/** A transfer or a capture as the ledger recorded it. Rows of another `kind` come only as legs of a transaction, or on request. */
 export interface Transfer extends InCurrency {
+  /** Empty in a row of the kind 'expire'. */
   readonly txId: string;
   /** For a leg with one account, that account. */
   readonly from: string;
@@ -68,19 +82,35 @@ export interface Transfer extends InCurrency {
   readonly labels: Labels;
   /** The authenticated caller that first sent it. It is empty in the answer to a write. */
   readonly caller: string;
-  /** With `upTo`, the most that it was to move. `amount` is what it moved. */
+  /** With `upTo`, the most that it was to move. `amount` is what it moved. In a hold or a release, the amount that it named. */
   readonly asked: bigint;
   readonly upTo: boolean;
   readonly sweep: boolean;
   readonly force: boolean;
   /** What a leg of another kind named. */
-  readonly settings: Readonly<Omit<OpenFields & CheckFields & CurrencyFields, keyof Notes | keyof InCurrency>>;
+  readonly settings: Readonly<Omit<OpenFields & CheckFields & CurrencyFields, keyof Notes | keyof InCurrency> & Pick<HoldFields, 'expiresInMs'> & { lastDay?: string }>;
+  /** In a capture, a release or an expiry, the id of the hold. */
+  readonly hold: string;
+  /**
+   * In these and in a hold, if it took effect: what the hold has left after this row, and what this row gave back to the source. The answer to a
+   * write has `undefined` for what does not follow from the request.
+   */
+  readonly held: bigint | undefined;
+  readonly released: bigint | undefined;
+  /** It named no amount, but all that was still held. */
+  readonly rest: boolean;
+  /** It is a capture with `final: false`. */
+  readonly keepOpen: boolean;
+  /** When a hold that took effect is due. `undefined`: never. */
+  readonly expiresAt: Date | undefined;
+  /** With VELOCITY_EXCEEDED, the limit and what was used of it. */
+  readonly exceeded: LimitUse | undefined;
   readonly status: TransferStatus;
   /** `undefined` if the status is UNKNOWN. */
   readonly reason: Reason | undefined;
   readonly index: bigint;
   readonly time: Date;
-  /** In a refusal: what the source had above its floor, what was left to reverse, the room below the ceiling, or what a check found. */
+  /** In a refusal: what the source had available, what was left to reverse or of a hold, the room below the ceiling, or what a check found. */
   readonly available: bigint | undefined;
   /** The accounts that did not exist then, if that was the reason. */
   readonly missing: readonly string[];
@@ -114,8 +144,18 @@ export interface ListedTransfer extends Transfer {
   readonly balance: bigint | undefined;
 }
 
+/** What open holds mean for an account. */
+export interface Reserved {
+  /** The sum of the open holds from it, which `balance` still includes. */
+  readonly held: bigint;
+  /** The sum of the open holds to it, which `balance` does not include yet. */
+  readonly incoming: bigint;
+  /** The balance less `held` and the floor, at least 0. `undefined` without a floor. */
+  readonly available: bigint | undefined;
+}
+
 /** Its settings are always the present ones. The account of a `Change` has none. */
-export interface Account extends InCurrency {
+export interface Account extends InCurrency, Reserved {
   readonly account: string;
   readonly balance: bigint;
   readonly initialBalance: bigint;
@@ -125,12 +165,12 @@ export interface Account extends InCurrency {
   readonly floor: bigint;
   /** The highest balance that a credit may leave, or `NO_CEILING`. */
   readonly ceiling: bigint;
-  /** The balance above the floor, at least 0. `undefined` without a floor. */
-  readonly available: bigint | undefined;
   readonly state: AccountState;
   readonly labels: Labels;
   /** Where in the log it was last updated; 0: never. */
   readonly updatedIndex: bigint;
+  /** Its limits, with what is used of them in the present period. */
+  readonly velocity: readonly LimitUse[];
 }
 
 /** The answer to `createAccount`. */
@@ -149,12 +189,12 @@ export interface AsOf {
   readonly ageMs: number;
 }
 
-export interface Balance extends AsOf, InCurrency {
+export interface Balance extends AsOf, InCurrency, Reserved {
   readonly balance: bigint;
 }
 
 /** The sum of the balances of so many accounts of one currency. */
-export interface BalanceSum {
+export interface BalanceSum extends Omit<Reserved, 'available'> {
   readonly currency: Currency;
   readonly balance: bigint;
   readonly accounts: number;
@@ -172,6 +212,8 @@ export interface AccountsPage extends AsOf {
   readonly more: boolean;
   /** For the `after` of the next page; empty after the last one. */
   readonly nextAfter: string;
+  /** With `atIndex`: the later place in the log that `held` and `incoming` reflect, if those of then are no longer known. Otherwise 0. */
+  readonly holdsIndex: bigint;
 }
 
 export interface TransfersPage extends AsOf {
@@ -216,6 +258,7 @@ export interface Outcome {
   readonly available?: bigint | undefined;
   readonly missing?: readonly string[];
   readonly reason?: string;
+  readonly exceeded?: VelocityUse | undefined;
 }
 
 /** A transfer as it was asked for, complete. */
@@ -224,22 +267,29 @@ export type Row = Pick<
   'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses' | 'currency' | 'valueDate' | 'labels' | 'upTo' | 'sweep' | 'force'
 >;
 
-type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'settings'>;
+type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
 
-const ALONE: Placed = { exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, settings: Object.freeze({}) };
+const ALONE: Placed = {
+  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, settings: Object.freeze({}),
+  hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined,
+};
 const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
 
-export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, available, missing = [], reason }: Outcome): Transfer {
+export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, available, missing = [], reason, exceeded }: Outcome): Transfer {
   const name = (Status[status] ?? 'UNKNOWN') as TransferStatus;
   const why = name === 'UNKNOWN' ? undefined : ((reason || name.replace('COMMITTED_', '')) as Reason);
-  const transfer = { ...ALONE, ...row, status: name, reason: why, index, time: toDate(timeNs), available, missing, ok: name === 'COMMITTED_OK' };
+  const transfer = {
+    ...ALONE, ...row, status: name, reason: why, index, time: toDate(timeNs), available, missing, exceeded: exceeded && toUse(exceeded),
+    ok: name === 'COMMITTED_OK',
+  };
   return transfer.ok ? transfer : { ...transfer, error: refusalOf(transfer) };
 }
 
 /** The fields that all messages about a recorded row have. */
 export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
-  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force } = message;
-  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, ...inCurrency(message) };
+  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, hold, held, rest, keepOpen } = message;
+  const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen };
+  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, ...ofHold, ...inCurrency(message) };
 }
 
 export function inCurrency({ currency, exponent = 2 }: { currency: string; exponent?: number | undefined }): InCurrency {
@@ -247,7 +297,7 @@ export function inCurrency({ currency, exponent = 2 }: { currency: string; expon
 }
 
 export function fromMessage(message: ListedMessage): Transfer {
-  const { clientTxId: txId, source: from, target: to, state, accountLabels, existOk, isDefault } = message;
+  const { clientTxId: txId, source: from, target: to, state, accountLabels, existOk, isDefault, velocity, expiresInMs, neverExpires } = message;
   const kind = (message.kind || 'transfer') as RowKind;
   const settings = {
     ...Object.fromEntries(BOUNDS.filter((name) => message[name] !== undefined).map((name) => [name, message[name]])),
@@ -255,8 +305,14 @@ export function fromMessage(message: ListedMessage): Transfer {
     ...(Object.keys(accountLabels).length > 0 && { labels: accountLabels }),
     ...(existOk && { existOk }),
     ...(isDefault && { isDefault }),
+    ...(message.lastDay && { lastDay: message.lastDay }),
+    ...(velocity && { velocity: velocity.limits.map(toLimit) }),
+    ...(expiresInMs !== undefined && { expiresInMs: Number(expiresInMs) }),
+    ...(neverExpires && { expiresInMs: 'never' as const }),
   };
-  return toTransfer({ txId, from, to, ...commonFields(message), kind, settings }, message);
+  const expires = kind === 'hold' && message.held !== undefined && !neverExpires;
+  const expiresAt = expires ? toDate(message.timeNs + (expiresInMs ?? BigInt(EXPIRES_IN_MS_DEFAULT)) * 1_000_000n) : undefined;
+  return toTransfer({ txId, from, to, ...commonFields(message), kind, settings, expiresAt }, message);
 }
 
 export function toListed(message: ListedMessage): ListedTransfer {
@@ -265,10 +321,18 @@ export function toListed(message: ListedMessage): ListedTransfer {
 
 export function toAccount(message: AccountMessage): Account {
   const { account, balance, initialBalance, createdIndex, createdNs, floor, ceiling = NO_CEILING, state, labels, updatedIndex } = message;
-  const above = balance - floor;
-  const available = floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above;
-  const settings = { floor, ceiling, state: (state || 'open') as AccountState, labels, updatedIndex, available };
+  const settings = { floor, ceiling, state: (state || 'open') as AccountState, labels, updatedIndex, velocity: message.velocity.map(toUse), ...reserved(balance, message) };
   return { account: account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(createdNs), ...inCurrency(message), ...settings };
+}
+
+/** `available` is computed here, because an older node does not say it. */
+export function reserved(balance: bigint, { held, incoming, floor }: Pick<AccountMessage, 'held' | 'incoming' | 'floor'>): Reserved {
+  const above = balance - held - floor;
+  return { held, incoming, available: floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above };
+}
+
+export function toClosedPeriod({ lastDay, index, timeNs }: { lastDay: string; index: bigint; timeNs: bigint }): ClosedPeriod {
+  return { lastDay, index, time: toDate(timeNs) };
 }
 
 export function toCurrency({ code, exponent, isDefault }: CurrencyMessage): Currency {
@@ -283,6 +347,6 @@ export function toChange({ position, what }: ChangeMessage): Change {
   };
 }
 
-function toDate(timeNs: bigint): Date {
+export function toDate(timeNs: bigint): Date {
   return new Date(Number(timeNs / 1_000_000n));
 }

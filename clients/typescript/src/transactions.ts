@@ -59,9 +59,9 @@ export type Asked = Pick<Transfer, 'txId' | 'memo' | 'reference' | 'valueDate' |
 const FIELDS: check.Fields<TransactionRequest> = { legs: true, txId: false, memo: true, reference: true, valueDate: true, labels: true };
 
 /** The id is made here, once, so every try has the same one. */
-export function checkTransaction(request: TransactionRequest): Asked {
+export function checkTransaction(request: TransactionRequest, idPrefix: string): Asked {
   if (Array.isArray(request)) throw new TypeError('a transaction must be an object such as { legs: [...] }, not an array');
-  const { legs, txId = check.makeId(), memo = '', reference = '', valueDate = '', labels = {} } = check.withFields('transaction', request, FIELDS, ['ok', 'error']);
+  const { legs, txId = check.makeId(idPrefix), memo = '', reference = '', valueDate = '', labels = {} } = check.withFields('transaction', request, FIELDS, ['ok', 'error']);
   if (!Array.isArray(legs)) throw new TypeError(`legs must be an array, not ${check.shown(legs)}`);
   if (legs.length === 0 || legs.length > LEGS_MAX) throw new RangeError(`a transaction has 1 to ${LEGS_MAX} legs, not ${legs.length}`);
   return {
@@ -98,12 +98,12 @@ function toResult(asked: Asked, outcome: TransactionOutcome | undefined, currenc
 /** The row of a leg as the ledger records it, with the outcome of its transaction. */
 function toRow(asked: Asked, number: number, outcome: TransactionOutcome, currencies: readonly CurrencyMessage[]): Transfer {
   const leg = asked.legs[number - 1]!;
-  const { status, reason, index, timeNs, available, missing } = outcome;
+  const { status, reason, index, timeNs, available, missing, exceeded } = outcome;
   const row = create(TransferSchema, {
     ...(toMessage(leg).kind!.value as object), // the fields of a leg have the same names in its row
     ...('account' in leg && { source: leg.account }),
     ...(asked.legs.length === 1 ? { clientTxId: asked.txId } : { clientTxId: `${asked.txId}#${number}`, leg: number, legs: asked.legs.length }),
-    ...{ status, reason, index, timeNs, missing, ...(available !== undefined && { available }) },
+    ...{ status, reason, index, timeNs, missing, ...(available !== undefined && { available }), ...(exceeded && { exceeded }) },
     kind: leg.kind,
     memo: leg.memo || asked.memo,
     reference: leg.reference || asked.reference,
@@ -111,22 +111,33 @@ function toRow(asked: Asked, number: number, outcome: TransactionOutcome, curren
     labels: asked.labels,
   });
   row.exponent ??= currencies.find(({ code }) => code === row.currency)?.exponent ?? 2;
-  if (row.upTo) {
-    row.asked = row.amount;
-    row.amount = outcome.amounts[number - 1] ?? row.amount;
-    if (row.amount === 0n) row.kind = 'empty';
+  const amount = outcome.amounts[number - 1] ?? row.amount; // that it moved, reserved or released
+  const movesNothing = leg.kind === 'hold' || leg.kind === 'release';
+  if (row.upTo || movesNothing) row.asked = row.amount;
+  row.amount = movesNothing ? 0n : amount;
+  if (row.upTo && !movesNothing && amount === 0n) row.kind = 'empty';
+  if (status !== Status.COMMITTED_OK) return fromMessage(row);
+  switch (leg.kind) {
+    case 'hold':
+      return fromMessage({ ...row, held: amount });
+    case 'capture':
+      return { ...fromMessage(row), held: row.keepOpen ? undefined : 0n, released: row.keepOpen || row.rest ? 0n : undefined };
+    case 'release':
+      return { ...fromMessage(row), held: row.rest ? 0n : undefined, released: amount };
+    default:
+      return fromMessage(row);
   }
-  return fromMessage(row);
 }
 
-/** All rows of one transaction: its header, if it has several legs, and then each leg. */
+/** All rows of one transaction: its header, if it has several legs, and then each leg. A tenant gets only its own legs. */
 export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction {
   const rows = messages.map((message) => ({ ...fromMessage(message), reversed: message.reversed }));
   const [first] = rows;
-  if (first === undefined || rows.length !== first.legs + 1) throw unreadable('whole transaction');
+  if (first === undefined || rows.length > first.legs + 1 || (first.legs > 0 && rows.length < 2)) throw unreadable('whole transaction');
   const legs = rows.length === 1 ? rows : rows.slice(1);
-  const leg = legs.findIndex(({ reason }) => reason !== 'OK' && reason !== 'OTHER_LEG_REFUSED') + 1;
-  const { status, reason, ok, error } = legs[leg - 1] ?? first;
+  const cause = legs.find(({ reason }) => reason !== 'OK' && reason !== 'OTHER_LEG_REFUSED');
+  const leg = cause === undefined ? 0 : cause.leg || 1;
+  const { status, reason, ok, error } = cause ?? first;
   const { txId, index, time, memo, reference, valueDate, labels, caller } = first;
   return { txId, status, reason, ok, ...(error && { error }), index, time, memo, reference, valueDate, labels, caller, legs, leg };
 }
@@ -136,7 +147,11 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
  * the legs of the first try, although less may be left by now.
  */
 export function reversingLegs(original: RecordedTransaction, sent: Transaction | null): Leg[] {
-  const paid = new Map(original.legs.filter(({ ok, kind }) => ok && kind === 'transfer').reverse().map((leg) => [leg.txId, leg]));
+  if (original.legs.some(({ legs: count }) => count > original.legs.length)) {
+    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg)`;
+    throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
+  }
+  const paid = new Map(original.legs.filter(({ ok, kind }) => ok && (kind === 'transfer' || kind === 'capture')).reverse().map((leg) => [leg.txId, leg]));
   let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
   // If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
   if (sent?.legs.every(({ reverses }) => paid.has(reverses)) && !(sent.ok && rests.length > 0)) {

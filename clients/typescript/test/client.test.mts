@@ -70,6 +70,24 @@ test('an id that the client makes is a UUIDv7 of this moment', async (t) => {
   assert.notEqual(first!.txId, second!.txId);
 });
 
+test('every id that the client makes begins with its prefix, and others stay as they are', async () => {
+  const idPrefix = `zürich:${'p'.repeat(56)}`;
+  const tenant = new BankClient(gateway.address, { idPrefix });
+  const payment = { from: 'a', to: 'b', amount: 1n };
+  const transaction = { legs: [legs.transfer(payment)] };
+  const sent = [await tenant.transfer(payment), ...(await tenant.transferMany([payment])), await tenant.submit(transaction), ...(await tenant.submitMany([transaction]))];
+  assert.deepEqual(sent.map(({ txId }) => txId.slice(0, -36)), Array(4).fill(idPrefix));
+  assert.equal((await tenant.transfer(BILL)).txId, 'bill');
+  const abort = new AbortController();
+  gateway.onCall = () => abort.abort();
+  gateway.script.push('silence');
+  const unknown = await failure(tenant.createAccount('eve', { signal: abort.signal }), OutcomeUnknownError);
+  assert.equal(unknown.metadata['request_id']?.slice(0, -36), idPrefix);
+  await tenant.close();
+  for (const wrong of [`${idPrefix}p`, 'a\n']) assert.throws(() => new BankClient(gateway.address, { idPrefix: wrong }), /at most 64 bytes/);
+  assert.throws(() => new BankClient(gateway.address, { idPrefix: `${undefined}:` }), /a value was missing/);
+});
+
 test('the longest pause between two tries doubles, and no try begins after the time limit', async (t) => {
   t.mock.method(Math, 'random', () => 0.999);
   const arrivals: number[] = [];

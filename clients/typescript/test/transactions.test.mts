@@ -42,6 +42,14 @@ test('the answer to a transaction is what is read later, and a retry is repeated
   assert.equal(await bank.getTransaction('never'), null);
 });
 
+test('a closed period refuses its value dates', async () => {
+  const { index, time, legs: [leg] } = await bank.closePeriod('2001-12-31');
+  assert.deepEqual([leg!.kind, leg!.settings], ['close_period', { lastDay: '2001-12-31' }]);
+  assert.deepEqual(await bank.listClosedPeriods(), [{ lastDay: '2001-12-31', index, time }]);
+  await assert.rejects(bank.transfer({ from: 'ann', to: 'seller', amount: 1n, valueDate: '2001-12-31' }), { name: 'PeriodClosedError', message: /2001-12-31/ });
+  await assert.rejects(bank.closePeriod('2400-01-01'), { name: 'PeriodNotOverError', message: /2400-01-01/ });
+});
+
 test('a refusal names the leg and the cause, and nothing moves', async () => {
   const message = 'leg 2 of 2: tax had room for 10 below its ceiling, 11 needed (minor units)';
   await assert.rejects(bank.submit({ txId: 'refused', legs: [pay('seller', 5n), pay('tax', 11n)] }), (error) => {
@@ -87,10 +95,20 @@ test('accounts have settings, and lists and sums select by them', async () => {
   const { accounts } = await bank.getAccountsPage({ prefix: 'yen:' });
   assert.deepEqual(accounts.map(({ exponent, available, labels }) => [exponent, available, labels]), [[0, 510n, { tier: 'gold' }], [0, undefined, {}]]);
   const { sums } = await bank.sumBalances({ labels: { tier: 'gold' } });
-  assert.deepEqual(sums, [{ currency: (await bank.listCurrencies())[1], balance: 501n, accounts: 1 }]);
+  assert.deepEqual(sums, [{ currency: (await bank.listCurrencies())[1], balance: 501n, accounts: 1, held: 0n, incoming: 0n }]);
   await assert.rejects(bank.closeAccount('yen:ann'), AccountNotEmptyError);
   assert.equal((await bank.closeAccount('yen:ann', { sweepTo: 'yen:ext' })).legs[0]!.amount, 501n);
   assert.equal((await bank.getAccount('yen:ann')).state, 'closed');
+});
+
+test('a trial balance has the accounts of then, and sums that are 0', async () => {
+  const { index, time } = (await bank.getTransaction('setup'))!;
+  const found = await bank.trialBalance({ atIndex: index });
+  assert.deepEqual(found.accounts.map(({ account }) => account), ['@opening', 'ann', 'seller', 'tax', 'yen:ann', 'yen:ext']);
+  assert.deepEqual(found.sums.map(({ balance, positive }) => [balance, positive]), [[0n, 1000n], [0n, 0n]]);
+  assert.deepEqual((await bank.trialBalance({ at: new Date(time.getTime() - 3_600_000) })).accounts.map(({ account }) => account), ['@opening']);
+  assert.equal((await bank.sumBalancesAt({ at: new Date('2200-01-01') })).provisional, true);
+  await assert.rejects(bank.trialBalance({}), TypeError);
 });
 
 test('history and watch show other kinds only on request', async () => {

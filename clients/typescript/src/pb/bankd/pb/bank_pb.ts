@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file bankd/pb/bank.proto.
  */
 export const file_bankd_pb_bank: GenFile = /*@__PURE__*/
-  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIosBChJHZXRCYWxhbmNlUmVzcG9uc2USFAoHYmFsYW5jZRgBIAEoA0gAiAEBEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBBIQCghjdXJyZW5jeRgEIAEoCRIVCghleHBvbmVudBgFIAEoDUgBiAEBQgoKCF9iYWxhbmNlQgsKCV9leHBvbmVudCLTAQoPVHJhbnNmZXJSZXF1ZXN0EiAKBGZyb20YASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgCIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgDIAEoAxIpCgxjbGllbnRfdHhfaWQYBCABKAsyEy5iYW5rLnYxLkNsaWVudFR4SWQSDAoEbWVtbxgFIAEoCRIRCglyZWZlcmVuY2UYBiABKAkSEAoIcmV2ZXJzZXMYByABKAkSEAoIY3VycmVuY3kYCCABKAki+wEKEFRyYW5zZmVyUmVzcG9uc2USJwoGc3RhdHVzGAEgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEg8KB3RpbWVfbnMYBCABKAYSFgoJYXZhaWxhYmxlGAUgASgDSACIAQESDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAkSEAoIY3VycmVuY3kYCSABKAkSFQoIZXhwb25lbnQYCiABKA1IAYgBAUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCJpChhHZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QSKQoMY2xpZW50X3R4X2lkGAEgASgLMhMuYmFuay52MS5DbGllbnRUeElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIqoFChlHZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlEicKBnN0YXR1cxgBIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDwoHbWVzc2FnZRgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEhYKCWF2YWlsYWJsZRgFIAEoA0gAiAEBEiAKBGZyb20YBiABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgHIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgIIAEoAxISCgpyZWFkX2luZGV4GAkgASgEEg4KBmFnZV9tcxgKIAEoBBIMCgRtZW1vGAsgASgJEhEKCXJlZmVyZW5jZRgMIAEoCRIQCghyZXZlcnNlcxgNIAEoCRIQCghyZXZlcnNlZBgOIAEoAxIRCglyZXZlcnNhbHMYDyADKAkSDwoHbWlzc2luZxgQIAMoCRIOCgZyZWFzb24YESABKAkSEAoIY3VycmVuY3kYEiABKAkSFQoIZXhwb25lbnQYEyABKA1IAYgBARISCgp2YWx1ZV9kYXRlGBQgASgJEj4KBmxhYmVscxgVIAMoCzIuLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXNwb25zZS5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYFiABKAkSCwoDbGVnGBcgASgNEgwKBGxlZ3MYGCABKA0SDQoFYXNrZWQYGSABKAMSDQoFdXBfdG8YGiABKAgSDQoFc3dlZXAYGyABKAgSDQoFZm9yY2UYHCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCquAQoOVHJhbnNmZXJTdGF0dXMSCwoHVU5LTk9XThAAEhAKDENPTU1JVFRFRF9PSxABEiAKHENPTU1JVFRFRF9JTlNVRkZJQ0lFTlRfRlVORFMQAhIdChlDT01NSVRURURfSU5WQUxJRF9BQ0NPVU5UEAMSHAoYQ09NTUlUVEVEX0xJTUlUX0VYQ0VFREVEEAQSHgoaQ09NTUlUVEVEX0lOVkFMSURfUkVWRVJTQUwQBSpNCghSZWFkTW9kZRIQCgxMSU5FQVJJWkFCTEUQABIJCgVMRUFTRRABEgsKB0JPVU5ERUQQAhIMCghBVF9MRUFTVBADEgkKBVNUQUxFEAQywQIKC0JhbmtTZXJ2aWNlEk4KDUNyZWF0ZUFjY291bnQSHS5iYW5rLnYxLkNyZWF0ZUFjY291bnRSZXF1ZXN0Gh4uYmFuay52MS5DcmVhdGVBY2NvdW50UmVzcG9uc2USRQoKR2V0QmFsYW5jZRIaLmJhbmsudjEuR2V0QmFsYW5jZVJlcXVlc3QaGy5iYW5rLnYxLkdldEJhbGFuY2VSZXNwb25zZRI/CghUcmFuc2ZlchIYLmJhbmsudjEuVHJhbnNmZXJSZXF1ZXN0GhkuYmFuay52MS5UcmFuc2ZlclJlc3BvbnNlEloKEUdldFRyYW5zZmVyU3RhdHVzEiEuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QaIi5iYW5rLnYxLkdldFRyYW5zZmVyU3RhdHVzUmVzcG9uc2VCFFoSYmFua2NsdXN0ZXIvYmFua3YxYgZwcm90bzM");
+  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIuABChJHZXRCYWxhbmNlUmVzcG9uc2USFAoHYmFsYW5jZRgBIAEoA0gAiAEBEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBBIQCghjdXJyZW5jeRgEIAEoCRIVCghleHBvbmVudBgFIAEoDUgBiAEBEgwKBGhlbGQYBiABKAMSEAoIaW5jb21pbmcYByABKAMSDQoFZmxvb3IYCCABKAMSFgoJYXZhaWxhYmxlGAkgASgDSAKIAQFCCgoIX2JhbGFuY2VCCwoJX2V4cG9uZW50QgwKCl9hdmFpbGFibGUijAEKDVZlbG9jaXR5TGltaXQSEQoJZGlyZWN0aW9uGAEgASgJEg4KBnBlcmlvZBgCIAEoCRITCgZhbW91bnQYAyABKANIAIgBARISCgVjb3VudBgEIAEoA0gBiAEBEhoKEnV0Y19vZmZzZXRfbWludXRlcxgFIAEoEUIJCgdfYW1vdW50QggKBl9jb3VudCJmCgtWZWxvY2l0eVVzZRIlCgVsaW1pdBgBIAEoCzIWLmJhbmsudjEuVmVsb2NpdHlMaW1pdBIOCgZhbW91bnQYAiABKAMSDQoFY291bnQYAyABKAMSEQoJcmVzZXRzX25zGAQgASgGItMBCg9UcmFuc2ZlclJlcXVlc3QSIAoEZnJvbRgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEh4KAnRvGAIgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDgoGYW1vdW50GAMgASgDEikKDGNsaWVudF90eF9pZBgEIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZBIMCgRtZW1vGAUgASgJEhEKCXJlZmVyZW5jZRgGIAEoCRIQCghyZXZlcnNlcxgHIAEoCRIQCghjdXJyZW5jeRgIIAEoCSKjAgoQVHJhbnNmZXJSZXNwb25zZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg8KB21lc3NhZ2UYAiABKAkSDQoFaW5kZXgYAyABKAQSDwoHdGltZV9ucxgEIAEoBhIWCglhdmFpbGFibGUYBSABKANIAIgBARIPCgdtaXNzaW5nGAYgAygJEhAKCHJlcGVhdGVkGAcgASgIEg4KBnJlYXNvbhgIIAEoCRIQCghjdXJyZW5jeRgJIAEoCRIVCghleHBvbmVudBgKIAEoDUgBiAEBEiYKCGV4Y2VlZGVkGAsgASgLMhQuYmFuay52MS5WZWxvY2l0eVVzZUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCJpChhHZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QSKQoMY2xpZW50X3R4X2lkGAEgASgLMhMuYmFuay52MS5DbGllbnRUeElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIq8GChlHZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlEicKBnN0YXR1cxgBIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDwoHbWVzc2FnZRgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEhYKCWF2YWlsYWJsZRgFIAEoA0gAiAEBEiAKBGZyb20YBiABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgHIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgIIAEoAxISCgpyZWFkX2luZGV4GAkgASgEEg4KBmFnZV9tcxgKIAEoBBIMCgRtZW1vGAsgASgJEhEKCXJlZmVyZW5jZRgMIAEoCRIQCghyZXZlcnNlcxgNIAEoCRIQCghyZXZlcnNlZBgOIAEoAxIRCglyZXZlcnNhbHMYDyADKAkSDwoHbWlzc2luZxgQIAMoCRIOCgZyZWFzb24YESABKAkSEAoIY3VycmVuY3kYEiABKAkSFQoIZXhwb25lbnQYEyABKA1IAYgBARISCgp2YWx1ZV9kYXRlGBQgASgJEj4KBmxhYmVscxgVIAMoCzIuLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXNwb25zZS5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYFiABKAkSCwoDbGVnGBcgASgNEgwKBGxlZ3MYGCABKA0SDQoFYXNrZWQYGSABKAMSDQoFdXBfdG8YGiABKAgSDQoFc3dlZXAYGyABKAgSDQoFZm9yY2UYHCABKAgSJgoIZXhjZWVkZWQYHSABKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlEgwKBGhvbGQYHiABKAkSEQoEaGVsZBgfIAEoA0gCiAEBEhAKCHJlbGVhc2VkGCAgASgDEgwKBHJlc3QYISABKAgSEQoJa2VlcF9vcGVuGCIgASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDAoKX2F2YWlsYWJsZUILCglfZXhwb25lbnRCBwoFX2hlbGQqrgEKDlRyYW5zZmVyU3RhdHVzEgsKB1VOS05PV04QABIQCgxDT01NSVRURURfT0sQARIgChxDT01NSVRURURfSU5TVUZGSUNJRU5UX0ZVTkRTEAISHQoZQ09NTUlUVEVEX0lOVkFMSURfQUNDT1VOVBADEhwKGENPTU1JVFRFRF9MSU1JVF9FWENFRURFRBAEEh4KGkNPTU1JVFRFRF9JTlZBTElEX1JFVkVSU0FMEAUqTQoIUmVhZE1vZGUSEAoMTElORUFSSVpBQkxFEAASCQoFTEVBU0UQARILCgdCT1VOREVEEAISDAoIQVRfTEVBU1QQAxIJCgVTVEFMRRAEMsECCgtCYW5rU2VydmljZRJOCg1DcmVhdGVBY2NvdW50Eh0uYmFuay52MS5DcmVhdGVBY2NvdW50UmVxdWVzdBoeLmJhbmsudjEuQ3JlYXRlQWNjb3VudFJlc3BvbnNlEkUKCkdldEJhbGFuY2USGi5iYW5rLnYxLkdldEJhbGFuY2VSZXF1ZXN0GhsuYmFuay52MS5HZXRCYWxhbmNlUmVzcG9uc2USPwoIVHJhbnNmZXISGC5iYW5rLnYxLlRyYW5zZmVyUmVxdWVzdBoZLmJhbmsudjEuVHJhbnNmZXJSZXNwb25zZRJaChFHZXRUcmFuc2ZlclN0YXR1cxIhLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXF1ZXN0GiIuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlQhRaEmJhbmtjbHVzdGVyL2Jhbmt2MWIGcHJvdG8z");
 
 /**
  * @generated from message bank.v1.AccountId
@@ -228,6 +228,34 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
    * @generated from field: optional uint32 exponent = 5;
    */
   exponent?: number;
+
+  /**
+   * the sum of the open holds from this account, which `balance` still includes
+   *
+   * @generated from field: int64 held = 6;
+   */
+  held: bigint;
+
+  /**
+   * the sum of the open holds to it, which `balance` does not include yet
+   *
+   * @generated from field: int64 incoming = 7;
+   */
+  incoming: bigint;
+
+  /**
+   * -2^63: no floor
+   *
+   * @generated from field: int64 floor = 8;
+   */
+  floor: bigint;
+
+  /**
+   * balance - held - floor, at least 0; absent: it has no floor, or the node is older than holds
+   *
+   * @generated from field: optional int64 available = 9;
+   */
+  available?: bigint;
 };
 
 /**
@@ -236,6 +264,91 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
  */
 export const GetBalanceResponseSchema: GenMessage<GetBalanceResponse> = /*@__PURE__*/
   messageDesc(file_bankd_pb_bank, 6);
+
+/**
+ * How much may leave or reach an account in each calendar period. It needs an amount, a count, or both.
+ *
+ * @generated from message bank.v1.VelocityLimit
+ */
+export type VelocityLimit = Message<"bank.v1.VelocityLimit"> & {
+  /**
+   * "out" or "in"
+   *
+   * @generated from field: string direction = 1;
+   */
+  direction: string;
+
+  /**
+   * "day", "week" (from Monday on) or "month"
+   *
+   * @generated from field: string period = 2;
+   */
+  period: string;
+
+  /**
+   * minor units, 0 or more
+   *
+   * @generated from field: optional int64 amount = 3;
+   */
+  amount?: bigint;
+
+  /**
+   * of transfers and holds, 0 or more
+   *
+   * @generated from field: optional int64 count = 4;
+   */
+  count?: bigint;
+
+  /**
+   * periods begin at midnight at this offset: -720 to 840
+   *
+   * @generated from field: sint32 utc_offset_minutes = 5;
+   */
+  utcOffsetMinutes: number;
+};
+
+/**
+ * Describes the message bank.v1.VelocityLimit.
+ * Use `create(VelocityLimitSchema)` to create a new message.
+ */
+export const VelocityLimitSchema: GenMessage<VelocityLimit> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_bank, 7);
+
+/**
+ * @generated from message bank.v1.VelocityUse
+ */
+export type VelocityUse = Message<"bank.v1.VelocityUse"> & {
+  /**
+   * @generated from field: bank.v1.VelocityLimit limit = 1;
+   */
+  limit?: VelocityLimit;
+
+  /**
+   * what is used of it in the period, minor units
+   *
+   * @generated from field: int64 amount = 2;
+   */
+  amount: bigint;
+
+  /**
+   * @generated from field: int64 count = 3;
+   */
+  count: bigint;
+
+  /**
+   * when the period ends, nanoseconds since 1970 UTC. From then on nothing is used
+   *
+   * @generated from field: fixed64 resets_ns = 4;
+   */
+  resetsNs: bigint;
+};
+
+/**
+ * Describes the message bank.v1.VelocityUse.
+ * Use `create(VelocityUseSchema)` to create a new message.
+ */
+export const VelocityUseSchema: GenMessage<VelocityUse> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_bank, 8);
 
 /**
  * @generated from message bank.v1.TransferRequest
@@ -297,7 +410,7 @@ export type TransferRequest = Message<"bank.v1.TransferRequest"> & {
  * Use `create(TransferRequestSchema)` to create a new message.
  */
 export const TransferRequestSchema: GenMessage<TransferRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_bank, 7);
+  messageDesc(file_bankd_pb_bank, 9);
 
 /**
  * @generated from message bank.v1.TransferResponse
@@ -370,6 +483,13 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
    * @generated from field: optional uint32 exponent = 10;
    */
   exponent?: number;
+
+  /**
+   * VELOCITY_EXCEEDED: the source's limit if its direction is "out", otherwise the target's
+   *
+   * @generated from field: bank.v1.VelocityUse exceeded = 11;
+   */
+  exceeded?: VelocityUse;
 };
 
 /**
@@ -377,7 +497,7 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
  * Use `create(TransferResponseSchema)` to create a new message.
  */
 export const TransferResponseSchema: GenMessage<TransferResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_bank, 8);
+  messageDesc(file_bankd_pb_bank, 10);
 
 /**
  * @generated from message bank.v1.GetTransferStatusRequest
@@ -399,7 +519,7 @@ export type GetTransferStatusRequest = Message<"bank.v1.GetTransferStatusRequest
  * Use `create(GetTransferStatusRequestSchema)` to create a new message.
  */
 export const GetTransferStatusRequestSchema: GenMessage<GetTransferStatusRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_bank, 9);
+  messageDesc(file_bankd_pb_bank, 11);
 
 /**
  * @generated from message bank.v1.GetTransferStatusResponse
@@ -592,6 +712,44 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
    * @generated from field: bool force = 28;
    */
   force: boolean;
+
+  /**
+   * The fields from here on need cluster version 8.
+   *
+   * as in TransferResponse
+   *
+   * @generated from field: bank.v1.VelocityUse exceeded = 29;
+   */
+  exceeded?: VelocityUse;
+
+  /**
+   * if it is a capture: the id of its hold
+   *
+   * @generated from field: string hold = 30;
+   */
+  hold: string;
+
+  /**
+   * these four as in the message Transfer of LedgerService
+   *
+   * @generated from field: optional int64 held = 31;
+   */
+  held?: bigint;
+
+  /**
+   * @generated from field: int64 released = 32;
+   */
+  released: bigint;
+
+  /**
+   * @generated from field: bool rest = 33;
+   */
+  rest: boolean;
+
+  /**
+   * @generated from field: bool keep_open = 34;
+   */
+  keepOpen: boolean;
 };
 
 /**
@@ -599,7 +757,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
  * Use `create(GetTransferStatusResponseSchema)` to create a new message.
  */
 export const GetTransferStatusResponseSchema: GenMessage<GetTransferStatusResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_bank, 10);
+  messageDesc(file_bankd_pb_bank, 12);
 
 /**
  * The recorded outcome of a transfer. Numbers are never reused.
@@ -725,7 +883,7 @@ export const BankService: GenService<{
   },
   /**
    * The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id is that of a
-   * transaction or of another kind of leg, which LedgerService.GetTransaction reads.
+   * transaction or of a leg that moves no money, which LedgerService.GetTransaction reads.
    *
    * @generated from rpc bank.v1.BankService.GetTransferStatus
    */

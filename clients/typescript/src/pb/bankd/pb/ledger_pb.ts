@@ -6,7 +6,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { AccountId, CreateAccountRequest, CreateAccountResponse, ReadOptions, TransferStatus } from "./bank_pb.js";
+import type { AccountId, CreateAccountRequest, CreateAccountResponse, ReadOptions, TransferStatus, VelocityLimit, VelocityUse } from "./bank_pb.js";
 import { file_bankd_pb_bank } from "./bank_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file bankd/pb/ledger.proto.
  */
 export const file_bankd_pb_ledger: GenFile = /*@__PURE__*/
-  fileDesc("ChViYW5rZC9wYi9sZWRnZXIucHJvdG8SB2JhbmsudjEiqwEKFlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3QSFQoNY2xpZW50X3R4X2lkcxgBIAMoCRIPCgdzb3VyY2VzGAIgAygJEg8KB3RhcmdldHMYAyADKAkSDwoHYW1vdW50cxgEIAMoAxINCgVtZW1vcxgFIAMoCRISCgpyZWZlcmVuY2VzGAYgAygJEhAKCHJldmVyc2VzGAcgAygJEhIKCmN1cnJlbmNpZXMYCCADKAkinAEKF1N1Ym1pdFRyYW5zZmVyc1Jlc3BvbnNlEg0KBWluZGV4GAEgASgEEg8KB3RpbWVfbnMYAiABKAYSEAoIb3V0Y29tZXMYAyABKAwSKAoHZGV0YWlscxgEIAMoCzIXLmJhbmsudjEuVHJhbnNmZXJEZXRhaWwSJQoKY3VycmVuY2llcxgFIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kipwEKDlRyYW5zZmVyRGV0YWlsEgsKA3JvdxgBIAEoDRINCgVpbmRleBgCIAEoBBIPCgd0aW1lX25zGAMgASgGEhYKCWF2YWlsYWJsZRgEIAEoA0gAiAEBEg8KB2RpZmZlcnMYBSADKAkSDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAlCDAoKX2F2YWlsYWJsZSJHChlTdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0EioKDHRyYW5zYWN0aW9ucxgBIAMoCzIULmJhbmsudjEuVHJhbnNhY3Rpb24izgEKC1RyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgJEhoKBGxlZ3MYAiADKAsyDC5iYW5rLnYxLkxlZxIMCgRtZW1vGAMgASgJEhEKCXJlZmVyZW5jZRgEIAEoCRISCgp2YWx1ZV9kYXRlGAUgASgJEjAKBmxhYmVscxgGIAMoCzIgLmJhbmsudjEuVHJhbnNhY3Rpb24uTGFiZWxzRW50cnkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKCAgoDTGVnEigKCHRyYW5zZmVyGAEgASgLMhQuYmFuay52MS5UcmFuc2ZlckxlZ0gAEiAKBG9wZW4YAiABKAsyEC5iYW5rLnYxLk9wZW5MZWdIABIkCgZ1cGRhdGUYAyABKAsyEi5iYW5rLnYxLlVwZGF0ZUxlZ0gAEiIKBWNoZWNrGAQgASgLMhEuYmFuay52MS5DaGVja0xlZ0gAEigKCGN1cnJlbmN5GAUgASgLMhQuYmFuay52MS5DdXJyZW5jeUxlZ0gAEgwKBG1lbW8YDSABKAkSEQoJcmVmZXJlbmNlGA4gASgJEhIKCnZhbHVlX2RhdGUYDyABKAlCBgoEa2luZCKOAQoLVHJhbnNmZXJMZWcSDgoGc291cmNlGAEgASgJEg4KBnRhcmdldBgCIAEoCRIOCgZhbW91bnQYAyABKAMSEAoIY3VycmVuY3kYBCABKAkSEAoIcmV2ZXJzZXMYBSABKAkSDQoFdXBfdG8YBiABKAgSDQoFc3dlZXAYByABKAgSDQoFZm9yY2UYCCABKAgigAIKB09wZW5MZWcSDwoHYWNjb3VudBgBIAEoCRIQCghjdXJyZW5jeRgCIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI7Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIjLmJhbmsudjEuT3BlbkxlZy5BY2NvdW50TGFiZWxzRW50cnkSEAoIZXhpc3Rfb2sYByABKAgaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2Zsb29yQgoKCF9jZWlsaW5nIuABCglVcGRhdGVMZWcSDwoHYWNjb3VudBgBIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI9Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIlLmJhbmsudjEuVXBkYXRlTGVnLkFjY291bnRMYWJlbHNFbnRyeRo0ChJBY2NvdW50TGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIICgZfZmxvb3JCCgoIX2NlaWxpbmciywEKCENoZWNrTGVnEg8KB2FjY291bnQYASABKAkSGAoLYmFsYW5jZV9taW4YAiABKANIAIgBARIYCgtiYWxhbmNlX21heBgDIAEoA0gBiAEBEhoKDWF2YWlsYWJsZV9taW4YBCABKANIAogBARIaCg1hdmFpbGFibGVfbWF4GAUgASgDSAOIAQFCDgoMX2JhbGFuY2VfbWluQg4KDF9iYWxhbmNlX21heEIQCg5fYXZhaWxhYmxlX21pbkIQCg5fYXZhaWxhYmxlX21heCJXCgtDdXJyZW5jeUxlZxIQCghjdXJyZW5jeRgBIAEoCRIVCghleHBvbmVudBgCIAEoDUgAiAEBEhIKCmlzX2RlZmF1bHQYAyABKAhCCwoJX2V4cG9uZW50InIKGlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlEi0KCG91dGNvbWVzGAEgAygLMhsuYmFuay52MS5UcmFuc2FjdGlvbk91dGNvbWUSJQoKY3VycmVuY2llcxgCIAMoCzIRLmJhbmsudjEuQ3VycmVuY3ki5QEKElRyYW5zYWN0aW9uT3V0Y29tZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg4KBnJlYXNvbhgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEgsKA2xlZxgFIAEoDRIWCglhdmFpbGFibGUYBiABKANIAIgBARIPCgdtaXNzaW5nGAcgAygJEg8KB2RpZmZlcnMYCCADKAkSEAoIcmVwZWF0ZWQYCSABKAgSDwoHYW1vdW50cxgKIAMoA0IMCgpfYXZhaWxhYmxlIkoKFUdldFRyYW5zYWN0aW9uUmVxdWVzdBINCgV0eF9pZBgBIAEoCRIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucyJYChZHZXRUcmFuc2FjdGlvblJlc3BvbnNlEh8KBHJvd3MYASADKAsyES5iYW5rLnYxLlRyYW5zZmVyEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBCI+CghDdXJyZW5jeRIMCgRjb2RlGAEgASgJEhAKCGV4cG9uZW50GAIgASgNEhIKCmlzX2RlZmF1bHQYAyABKAgiOwoVTGlzdEN1cnJlbmNpZXNSZXF1ZXN0EiIKBHJlYWQYASABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIl4KFkxpc3RDdXJyZW5jaWVzUmVzcG9uc2USJQoKY3VycmVuY2llcxgBIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kSDQoFaW5kZXgYAiABKAQSDgoGYWdlX21zGAMgASgEIsABChJTdW1CYWxhbmNlc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEjcKBmxhYmVscxgCIAMoCzInLmJhbmsudjEuU3VtQmFsYW5jZXNSZXF1ZXN0LkxhYmVsc0VudHJ5Eg4KBnN5c3RlbRgDIAEoCBIiCgRyZWFkGAQgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkcKE1N1bUJhbGFuY2VzUmVzcG9uc2USIQoEc3VtcxgBIAMoCzITLmJhbmsudjEuQmFsYW5jZVN1bRINCgVpbmRleBgCIAEoBCJUCgpCYWxhbmNlU3VtEiMKCGN1cnJlbmN5GAEgASgLMhEuYmFuay52MS5DdXJyZW5jeRIPCgdiYWxhbmNlGAIgASgJEhAKCGFjY291bnRzGAMgASgEIt0BCg1EcnlSdW5SZXF1ZXN0EiIKBWNhbGxzGAEgAygLMhMuYmFuay52MS5EcnlSdW5DYWxsEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhAKCGF0X2luZGV4GAMgASgEEgwKBGtlZXAYBCADKAkSNAoHY2FycmllZBgFIAMoCzIjLmJhbmsudjEuRHJ5UnVuUmVxdWVzdC5DYXJyaWVkRW50cnkaLgoMQ2FycmllZEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDDoCOAEi0AEKCkRyeVJ1bkNhbGwSNwoOY3JlYXRlX2FjY291bnQYASABKAsyHS5iYW5rLnYxLkNyZWF0ZUFjY291bnRSZXF1ZXN0SAASOwoQc3VibWl0X3RyYW5zZmVycxgCIAEoCzIfLmJhbmsudjEuU3VibWl0VHJhbnNmZXJzUmVxdWVzdEgAEkEKE3N1Ym1pdF90cmFuc2FjdGlvbnMYAyABKAsyIi5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1JlcXVlc3RIAEIJCgdyZXF1ZXN0Ir4BCg5EcnlSdW5SZXNwb25zZRImCgdhbnN3ZXJzGAEgAygLMhUuYmFuay52MS5EcnlSdW5BbnN3ZXISDQoFaW5kZXgYAiABKAQSDgoGZGVuaWVkGAMgASgIEjUKB2NhcnJpZWQYBCADKAsyJC5iYW5rLnYxLkRyeVJ1blJlc3BvbnNlLkNhcnJpZWRFbnRyeRouCgxDYXJyaWVkRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4ASLnAQoMRHJ5UnVuQW5zd2VyEjgKDmNyZWF0ZV9hY2NvdW50GAEgASgLMh4uYmFuay52MS5DcmVhdGVBY2NvdW50UmVzcG9uc2VIABI8ChBzdWJtaXRfdHJhbnNmZXJzGAIgASgLMiAuYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXNwb25zZUgAEkIKE3N1Ym1pdF90cmFuc2FjdGlvbnMYAyABKAsyIy5iYW5rLnYxLlN1Ym1pdFRyYW5zYWN0aW9uc1Jlc3BvbnNlSAASDwoHZGlmZmVycxgEIAMoCUIKCghyZXNwb25zZSJcChFHZXRBY2NvdW50UmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSIgoEcmVhZBgCIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMi7QIKB0FjY291bnQSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg8KB2JhbGFuY2UYAiABKAMSFwoPaW5pdGlhbF9iYWxhbmNlGAMgASgDEhUKDWNyZWF0ZWRfaW5kZXgYBCABKAQSEgoKY3JlYXRlZF9ucxgFIAEoBhIQCghjdXJyZW5jeRgGIAEoCRIVCghleHBvbmVudBgHIAEoDUgAiAEBEg0KBWZsb29yGAggASgDEhQKB2NlaWxpbmcYCSABKANIAYgBARINCgVzdGF0ZRgKIAEoCRIsCgZsYWJlbHMYCyADKAsyHC5iYW5rLnYxLkFjY291bnQuTGFiZWxzRW50cnkSFQoNdXBkYXRlZF9pbmRleBgMIAEoBBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgsKCV9leHBvbmVudEIKCghfY2VpbGluZyJWChJHZXRBY2NvdW50UmVzcG9uc2USIQoHYWNjb3VudBgBIAEoCzIQLmJhbmsudjEuQWNjb3VudBINCgVpbmRleBgCIAEoBBIOCgZhZ2VfbXMYAyABKAQi8gEKE0xpc3RBY2NvdW50c1JlcXVlc3QSDQoFYWZ0ZXIYASABKAkSDQoFbGltaXQYAiABKA0SDgoGc3lzdGVtGAMgASgIEiIKBHJlYWQYBCABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhAKCGF0X2luZGV4GAUgASgEEg4KBnByZWZpeBgGIAEoCRI4CgZsYWJlbHMYByADKAsyKC5iYW5rLnYxLkxpc3RBY2NvdW50c1JlcXVlc3QuTGFiZWxzRW50cnkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ7ChRMaXN0QWNjb3VudHNSZXNwb25zZRIiCghhY2NvdW50cxgBIAMoCzIQLmJhbmsudjEuQWNjb3VudBIMCgRtb3JlGAIgASgIEg0KBWluZGV4GAMgASgEEg4KBmFnZV9tcxgEIAEoBBISCgpuZXh0X2FmdGVyGAUgASgJIowDChRMaXN0VHJhbnNmZXJzUmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSEAoIc2luY2VfbnMYAiABKAYSEAoIdW50aWxfbnMYAyABKAYSEwoLdW50aWxfaW5kZXgYBCABKAQSKQoIc3RhdHVzZXMYBSADKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEgwKBHRleHQYBiABKAkSFAoMbmV3ZXN0X2ZpcnN0GAcgASgIEg0KBWxpbWl0GAggASgNEhIKCnBhZ2VfdG9rZW4YCSABKAkSIgoEcmVhZBgKIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSEwoLd2l0aF9zdWZmaXgYCyABKAgSGQoRcGFnZV90b2tlbl9zdWZmaXgYDCABKAkSDQoFa2luZHMYDSADKAkSEQoJcmVmZXJlbmNlGA4gASgJEhYKDnZhbHVlX2RhdGVfbWluGA8gASgJEhYKDnZhbHVlX2RhdGVfbWF4GBAgASgJIpcBChVMaXN0VHJhbnNmZXJzUmVzcG9uc2USJAoJdHJhbnNmZXJzGAEgAygLMhEuYmFuay52MS5UcmFuc2ZlchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDQoFaW5kZXgYAyABKAQSDgoGYWdlX21zGAQgASgEEhQKB2JhbGFuY2UYBSABKANIAIgBAUIKCghfYmFsYW5jZSL9BwoIVHJhbnNmZXISFAoMY2xpZW50X3R4X2lkGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIOCgZ0YXJnZXQYAyABKAkSDgoGYW1vdW50GAQgASgDEicKBnN0YXR1cxgFIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDQoFaW5kZXgYBiABKAQSDwoHdGltZV9ucxgHIAEoBhIWCglhdmFpbGFibGUYCCABKANIAIgBARIMCgRtZW1vGAkgASgJEhEKCXJlZmVyZW5jZRgKIAEoCRIQCghyZXZlcnNlcxgLIAEoCRIUCgdiYWxhbmNlGAwgASgDSAGIAQESDwoHbWlzc2luZxgNIAMoCRIOCgZyZWFzb24YDiABKAkSEAoIY3VycmVuY3kYDyABKAkSFQoIZXhwb25lbnQYECABKA1IAogBARISCgp2YWx1ZV9kYXRlGBEgASgJEi0KBmxhYmVscxgSIAMoCzIdLmJhbmsudjEuVHJhbnNmZXIuTGFiZWxzRW50cnkSDgoGY2FsbGVyGBMgASgJEgsKA2xlZxgUIAEoDRIMCgRsZWdzGBUgASgNEg0KBWFza2VkGBYgASgDEg0KBXVwX3RvGBcgASgIEg0KBXN3ZWVwGBggASgIEg0KBWZvcmNlGBkgASgIEhAKCHJldmVyc2VkGBogASgDEgwKBGtpbmQYGyABKAkSEgoFZmxvb3IYHCABKANIA4gBARIUCgdjZWlsaW5nGB0gASgDSASIAQESDQoFc3RhdGUYHiABKAkSPAoOYWNjb3VudF9sYWJlbHMYHyADKAsyJC5iYW5rLnYxLlRyYW5zZmVyLkFjY291bnRMYWJlbHNFbnRyeRIQCghleGlzdF9vaxggIAEoCBIYCgtiYWxhbmNlX21pbhghIAEoA0gFiAEBEhgKC2JhbGFuY2VfbWF4GCIgASgDSAaIAQESGgoNYXZhaWxhYmxlX21pbhgjIAEoA0gHiAEBEhoKDWF2YWlsYWJsZV9tYXgYJCABKANICIgBARISCgppc19kZWZhdWx0GCUgASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDAoKX2F2YWlsYWJsZUIKCghfYmFsYW5jZUILCglfZXhwb25lbnRCCAoGX2Zsb29yQgoKCF9jZWlsaW5nQg4KDF9iYWxhbmNlX21pbkIOCgxfYmFsYW5jZV9tYXhCEAoOX2F2YWlsYWJsZV9taW5CEAoOX2F2YWlsYWJsZV9tYXgixgEKEkxpc3RDaGFuZ2VzUmVxdWVzdBIjCgdhY2NvdW50GAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0SIgoEcmVhZBgEIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSDwoHd2FpdF9tcxgFIAEoDRITCgt3aXRoX3N1ZmZpeBgGIAEoCBIUCgxhZnRlcl9zdWZmaXgYByABKAkSDQoFa2luZHMYCCADKAkidgoTTGlzdENoYW5nZXNSZXNwb25zZRIgCgdjaGFuZ2VzGAEgAygLMg8uYmFuay52MS5DaGFuZ2USEAoIcG9zaXRpb24YAiABKAkSDAoEbW9yZRgDIAEoCBINCgVpbmRleBgEIAEoBBIOCgZhZ2VfbXMYBSABKAQibQoGQ2hhbmdlEhAKCHBvc2l0aW9uGAEgASgJEiIKBm9wZW5lZBgCIAEoCzIQLmJhbmsudjEuQWNjb3VudEgAEiUKCHRyYW5zZmVyGAMgASgLMhEuYmFuay52MS5UcmFuc2ZlckgAQgYKBHdoYXQy6gYKDUxlZGdlclNlcnZpY2USVAoPU3VibWl0VHJhbnNmZXJzEh8uYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXF1ZXN0GiAuYmFuay52MS5TdWJtaXRUcmFuc2ZlcnNSZXNwb25zZRJFCgpHZXRBY2NvdW50EhouYmFuay52MS5HZXRBY2NvdW50UmVxdWVzdBobLmJhbmsudjEuR2V0QWNjb3VudFJlc3BvbnNlEksKDExpc3RBY2NvdW50cxIcLmJhbmsudjEuTGlzdEFjY291bnRzUmVxdWVzdBodLmJhbmsudjEuTGlzdEFjY291bnRzUmVzcG9uc2USTgoNTGlzdFRyYW5zZmVycxIdLmJhbmsudjEuTGlzdFRyYW5zZmVyc1JlcXVlc3QaHi5iYW5rLnYxLkxpc3RUcmFuc2ZlcnNSZXNwb25zZRJICgtMaXN0Q2hhbmdlcxIbLmJhbmsudjEuTGlzdENoYW5nZXNSZXF1ZXN0GhwuYmFuay52MS5MaXN0Q2hhbmdlc1Jlc3BvbnNlEksKDFdhdGNoQ2hhbmdlcxIbLmJhbmsudjEuTGlzdENoYW5nZXNSZXF1ZXN0GhwuYmFuay52MS5MaXN0Q2hhbmdlc1Jlc3BvbnNlMAESXQoSU3VibWl0VHJhbnNhY3Rpb25zEiIuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0GiMuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXNwb25zZRJRCg5HZXRUcmFuc2FjdGlvbhIeLmJhbmsudjEuR2V0VHJhbnNhY3Rpb25SZXF1ZXN0Gh8uYmFuay52MS5HZXRUcmFuc2FjdGlvblJlc3BvbnNlElEKDkxpc3RDdXJyZW5jaWVzEh4uYmFuay52MS5MaXN0Q3VycmVuY2llc1JlcXVlc3QaHy5iYW5rLnYxLkxpc3RDdXJyZW5jaWVzUmVzcG9uc2USSAoLU3VtQmFsYW5jZXMSGy5iYW5rLnYxLlN1bUJhbGFuY2VzUmVxdWVzdBocLmJhbmsudjEuU3VtQmFsYW5jZXNSZXNwb25zZRI5CgZEcnlSdW4SFi5iYW5rLnYxLkRyeVJ1blJlcXVlc3QaFy5iYW5rLnYxLkRyeVJ1blJlc3BvbnNlQhZaFGJhbmtjbHVzdGVyL2xlZGdlcnYxYgZwcm90bzM", [file_bankd_pb_bank]);
+  fileDesc("ChViYW5rZC9wYi9sZWRnZXIucHJvdG8SB2JhbmsudjEiqwEKFlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3QSFQoNY2xpZW50X3R4X2lkcxgBIAMoCRIPCgdzb3VyY2VzGAIgAygJEg8KB3RhcmdldHMYAyADKAkSDwoHYW1vdW50cxgEIAMoAxINCgVtZW1vcxgFIAMoCRISCgpyZWZlcmVuY2VzGAYgAygJEhAKCHJldmVyc2VzGAcgAygJEhIKCmN1cnJlbmNpZXMYCCADKAkinAEKF1N1Ym1pdFRyYW5zZmVyc1Jlc3BvbnNlEg0KBWluZGV4GAEgASgEEg8KB3RpbWVfbnMYAiABKAYSEAoIb3V0Y29tZXMYAyABKAwSKAoHZGV0YWlscxgEIAMoCzIXLmJhbmsudjEuVHJhbnNmZXJEZXRhaWwSJQoKY3VycmVuY2llcxgFIAMoCzIRLmJhbmsudjEuQ3VycmVuY3kizwEKDlRyYW5zZmVyRGV0YWlsEgsKA3JvdxgBIAEoDRINCgVpbmRleBgCIAEoBBIPCgd0aW1lX25zGAMgASgGEhYKCWF2YWlsYWJsZRgEIAEoA0gAiAEBEg8KB2RpZmZlcnMYBSADKAkSDwoHbWlzc2luZxgGIAMoCRIQCghyZXBlYXRlZBgHIAEoCBIOCgZyZWFzb24YCCABKAkSJgoIZXhjZWVkZWQYCSABKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlQgwKCl9hdmFpbGFibGUiRwoZU3VibWl0VHJhbnNhY3Rpb25zUmVxdWVzdBIqCgx0cmFuc2FjdGlvbnMYASADKAsyFC5iYW5rLnYxLlRyYW5zYWN0aW9uIs4BCgtUcmFuc2FjdGlvbhINCgV0eF9pZBgBIAEoCRIaCgRsZWdzGAIgAygLMgwuYmFuay52MS5MZWcSDAoEbWVtbxgDIAEoCRIRCglyZWZlcmVuY2UYBCABKAkSEgoKdmFsdWVfZGF0ZRgFIAEoCRIwCgZsYWJlbHMYBiADKAsyIC5iYW5rLnYxLlRyYW5zYWN0aW9uLkxhYmVsc0VudHJ5Gi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEipQMKA0xlZxIoCgh0cmFuc2ZlchgBIAEoCzIULmJhbmsudjEuVHJhbnNmZXJMZWdIABIgCgRvcGVuGAIgASgLMhAuYmFuay52MS5PcGVuTGVnSAASJAoGdXBkYXRlGAMgASgLMhIuYmFuay52MS5VcGRhdGVMZWdIABIiCgVjaGVjaxgEIAEoCzIRLmJhbmsudjEuQ2hlY2tMZWdIABIoCghjdXJyZW5jeRgFIAEoCzIULmJhbmsudjEuQ3VycmVuY3lMZWdIABIgCgRob2xkGAYgASgLMhAuYmFuay52MS5Ib2xkTGVnSAASJgoHY2FwdHVyZRgHIAEoCzITLmJhbmsudjEuQ2FwdHVyZUxlZ0gAEiYKB3JlbGVhc2UYCCABKAsyEy5iYW5rLnYxLlJlbGVhc2VMZWdIABIvCgxjbG9zZV9wZXJpb2QYCSABKAsyFy5iYW5rLnYxLkNsb3NlUGVyaW9kTGVnSAASDAoEbWVtbxgNIAEoCRIRCglyZWZlcmVuY2UYDiABKAkSEgoKdmFsdWVfZGF0ZRgPIAEoCUIGCgRraW5kIo4BCgtUcmFuc2ZlckxlZxIOCgZzb3VyY2UYASABKAkSDgoGdGFyZ2V0GAIgASgJEg4KBmFtb3VudBgDIAEoAxIQCghjdXJyZW5jeRgEIAEoCRIQCghyZXZlcnNlcxgFIAEoCRINCgV1cF90bxgGIAEoCBINCgVzd2VlcBgHIAEoCBINCgVmb3JjZRgIIAEoCCKuAQoHSG9sZExlZxIOCgZzb3VyY2UYASABKAkSDgoGdGFyZ2V0GAIgASgJEg4KBmFtb3VudBgDIAEoAxIQCghjdXJyZW5jeRgEIAEoCRINCgV1cF90bxgGIAEoCBINCgVmb3JjZRgIIAEoCBIaCg1leHBpcmVzX2luX21zGAkgASgESACIAQESFQoNbmV2ZXJfZXhwaXJlcxgKIAEoCEIQCg5fZXhwaXJlc19pbl9tcyKMAQoKQ2FwdHVyZUxlZxIOCgZzb3VyY2UYASABKAkSDgoGdGFyZ2V0GAIgASgJEg4KBmFtb3VudBgDIAEoAxIQCghjdXJyZW5jeRgEIAEoCRINCgVmb3JjZRgIIAEoCBIMCgRob2xkGAkgASgJEgwKBHJlc3QYCiABKAgSEQoJa2VlcF9vcGVuGAsgASgIImoKClJlbGVhc2VMZWcSDgoGc291cmNlGAEgASgJEg4KBnRhcmdldBgCIAEoCRIOCgZhbW91bnQYAyABKAMSEAoIY3VycmVuY3kYBCABKAkSDAoEaG9sZBgJIAEoCRIMCgRyZXN0GAogASgIIjgKDlZlbG9jaXR5TGltaXRzEiYKBmxpbWl0cxgBIAMoCzIWLmJhbmsudjEuVmVsb2NpdHlMaW1pdCKrAgoHT3BlbkxlZxIPCgdhY2NvdW50GAEgASgJEhAKCGN1cnJlbmN5GAIgASgJEhIKBWZsb29yGAMgASgDSACIAQESFAoHY2VpbGluZxgEIAEoA0gBiAEBEg0KBXN0YXRlGAUgASgJEjsKDmFjY291bnRfbGFiZWxzGAYgAygLMiMuYmFuay52MS5PcGVuTGVnLkFjY291bnRMYWJlbHNFbnRyeRIQCghleGlzdF9vaxgHIAEoCBIpCgh2ZWxvY2l0eRgIIAEoCzIXLmJhbmsudjEuVmVsb2NpdHlMaW1pdHMaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2Zsb29yQgoKCF9jZWlsaW5nIosCCglVcGRhdGVMZWcSDwoHYWNjb3VudBgBIAEoCRISCgVmbG9vchgDIAEoA0gAiAEBEhQKB2NlaWxpbmcYBCABKANIAYgBARINCgVzdGF0ZRgFIAEoCRI9Cg5hY2NvdW50X2xhYmVscxgGIAMoCzIlLmJhbmsudjEuVXBkYXRlTGVnLkFjY291bnRMYWJlbHNFbnRyeRIpCgh2ZWxvY2l0eRgIIAEoCzIXLmJhbmsudjEuVmVsb2NpdHlMaW1pdHMaNAoSQWNjb3VudExhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2Zsb29yQgoKCF9jZWlsaW5nIssBCghDaGVja0xlZxIPCgdhY2NvdW50GAEgASgJEhgKC2JhbGFuY2VfbWluGAIgASgDSACIAQESGAoLYmFsYW5jZV9tYXgYAyABKANIAYgBARIaCg1hdmFpbGFibGVfbWluGAQgASgDSAKIAQESGgoNYXZhaWxhYmxlX21heBgFIAEoA0gDiAEBQg4KDF9iYWxhbmNlX21pbkIOCgxfYmFsYW5jZV9tYXhCEAoOX2F2YWlsYWJsZV9taW5CEAoOX2F2YWlsYWJsZV9tYXgiVwoLQ3VycmVuY3lMZWcSEAoIY3VycmVuY3kYASABKAkSFQoIZXhwb25lbnQYAiABKA1IAIgBARISCgppc19kZWZhdWx0GAMgASgIQgsKCV9leHBvbmVudCIiCg5DbG9zZVBlcmlvZExlZxIQCghsYXN0X2RheRgBIAEoCSJyChpTdWJtaXRUcmFuc2FjdGlvbnNSZXNwb25zZRItCghvdXRjb21lcxgBIAMoCzIbLmJhbmsudjEuVHJhbnNhY3Rpb25PdXRjb21lEiUKCmN1cnJlbmNpZXMYAiADKAsyES5iYW5rLnYxLkN1cnJlbmN5Io0CChJUcmFuc2FjdGlvbk91dGNvbWUSJwoGc3RhdHVzGAEgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxIOCgZyZWFzb24YAiABKAkSDQoFaW5kZXgYAyABKAQSDwoHdGltZV9ucxgEIAEoBhILCgNsZWcYBSABKA0SFgoJYXZhaWxhYmxlGAYgASgDSACIAQESDwoHbWlzc2luZxgHIAMoCRIPCgdkaWZmZXJzGAggAygJEhAKCHJlcGVhdGVkGAkgASgIEg8KB2Ftb3VudHMYCiADKAMSJgoIZXhjZWVkZWQYCyABKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlQgwKCl9hdmFpbGFibGUiSgoVR2V0VHJhbnNhY3Rpb25SZXF1ZXN0Eg0KBXR4X2lkGAEgASgJEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIlgKFkdldFRyYW5zYWN0aW9uUmVzcG9uc2USHwoEcm93cxgBIAMoCzIRLmJhbmsudjEuVHJhbnNmZXISDQoFaW5kZXgYAiABKAQSDgoGYWdlX21zGAMgASgEIoICCgRIb2xkEgoKAmlkGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIOCgZ0YXJnZXQYAyABKAkSDQoFc3RhdGUYBCABKAkSDgoGYW1vdW50GAUgASgDEgwKBGhlbGQYBiABKAMSEAoIY2FwdHVyZWQYByABKAMSEAoIcmVsZWFzZWQYCCABKAMSDwoHZXhwaXJlZBgJIAEoAxISCgpjcmVhdGVkX25zGAogASgGEhIKCmV4cGlyZXNfbnMYCyABKAYSEAoIY3VycmVuY3kYDCABKAkSFQoIZXhwb25lbnQYDSABKA1IAIgBARIOCgZjYWxsZXIYDiABKAlCCwoJX2V4cG9uZW50IkIKDkdldEhvbGRSZXF1ZXN0EgwKBGhvbGQYASABKAkSIgoEcmVhZBgCIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMibgoPR2V0SG9sZFJlc3BvbnNlEhsKBGhvbGQYASABKAsyDS5iYW5rLnYxLkhvbGQSHwoEcm93cxgCIAMoCzIRLmJhbmsudjEuVHJhbnNmZXISDQoFaW5kZXgYAyABKAQSDgoGYWdlX21zGAQgASgEInkKEExpc3RIb2xkc1JlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg0KBWFmdGVyGAIgASgJEg0KBWxpbWl0GAMgASgNEiIKBHJlYWQYBCABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zImQKEUxpc3RIb2xkc1Jlc3BvbnNlEhwKBWhvbGRzGAEgAygLMg0uYmFuay52MS5Ib2xkEhIKCm5leHRfYWZ0ZXIYAiABKAkSDQoFaW5kZXgYAyABKAQSDgoGYWdlX21zGAQgASgEIj4KCEN1cnJlbmN5EgwKBGNvZGUYASABKAkSEAoIZXhwb25lbnQYAiABKA0SEgoKaXNfZGVmYXVsdBgDIAEoCCI7ChVMaXN0Q3VycmVuY2llc1JlcXVlc3QSIgoEcmVhZBgBIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMiXgoWTGlzdEN1cnJlbmNpZXNSZXNwb25zZRIlCgpjdXJyZW5jaWVzGAEgAygLMhEuYmFuay52MS5DdXJyZW5jeRINCgVpbmRleBgCIAEoBBIOCgZhZ2VfbXMYAyABKAQiQAoMQ2xvc2VkUGVyaW9kEhAKCGxhc3RfZGF5GAEgASgJEg0KBWluZGV4GAIgASgEEg8KB3RpbWVfbnMYAyABKAYiPgoYTGlzdENsb3NlZFBlcmlvZHNSZXF1ZXN0EiIKBHJlYWQYASABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zImIKGUxpc3RDbG9zZWRQZXJpb2RzUmVzcG9uc2USJgoHcGVyaW9kcxgBIAMoCzIVLmJhbmsudjEuQ2xvc2VkUGVyaW9kEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBCLhAQoSU3VtQmFsYW5jZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRI3CgZsYWJlbHMYAiADKAsyJy5iYW5rLnYxLlN1bUJhbGFuY2VzUmVxdWVzdC5MYWJlbHNFbnRyeRIOCgZzeXN0ZW0YAyABKAgSIgoEcmVhZBgEIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMSEAoIYXRfaW5kZXgYBSABKAQSDQoFYXRfbnMYBiABKAYaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJrChNTdW1CYWxhbmNlc1Jlc3BvbnNlEiEKBHN1bXMYASADKAsyEy5iYW5rLnYxLkJhbGFuY2VTdW0SDQoFaW5kZXgYAiABKAQSEwoLcHJvdmlzaW9uYWwYAyABKAgSDQoFYXRfbnMYBCABKAYihgEKCkJhbGFuY2VTdW0SIwoIY3VycmVuY3kYASABKAsyES5iYW5rLnYxLkN1cnJlbmN5Eg8KB2JhbGFuY2UYAiABKAkSEAoIYWNjb3VudHMYAyABKAQSDAoEaGVsZBgEIAEoCRIQCghpbmNvbWluZxgFIAEoCRIQCghwb3NpdGl2ZRgGIAEoCSLdAQoNRHJ5UnVuUmVxdWVzdBIiCgVjYWxscxgBIAMoCzITLmJhbmsudjEuRHJ5UnVuQ2FsbBIiCgRyZWFkGAIgASgLMhQuYmFuay52MS5SZWFkT3B0aW9ucxIQCghhdF9pbmRleBgDIAEoBBIMCgRrZWVwGAQgAygJEjQKB2NhcnJpZWQYBSADKAsyIy5iYW5rLnYxLkRyeVJ1blJlcXVlc3QuQ2FycmllZEVudHJ5Gi4KDENhcnJpZWRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAw6AjgBItABCgpEcnlSdW5DYWxsEjcKDmNyZWF0ZV9hY2NvdW50GAEgASgLMh0uYmFuay52MS5DcmVhdGVBY2NvdW50UmVxdWVzdEgAEjsKEHN1Ym1pdF90cmFuc2ZlcnMYAiABKAsyHy5iYW5rLnYxLlN1Ym1pdFRyYW5zZmVyc1JlcXVlc3RIABJBChNzdWJtaXRfdHJhbnNhY3Rpb25zGAMgASgLMiIuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXF1ZXN0SABCCQoHcmVxdWVzdCK+AQoORHJ5UnVuUmVzcG9uc2USJgoHYW5zd2VycxgBIAMoCzIVLmJhbmsudjEuRHJ5UnVuQW5zd2VyEg0KBWluZGV4GAIgASgEEg4KBmRlbmllZBgDIAEoCBI1CgdjYXJyaWVkGAQgAygLMiQuYmFuay52MS5EcnlSdW5SZXNwb25zZS5DYXJyaWVkRW50cnkaLgoMQ2FycmllZEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDDoCOAEi5wEKDERyeVJ1bkFuc3dlchI4Cg5jcmVhdGVfYWNjb3VudBgBIAEoCzIeLmJhbmsudjEuQ3JlYXRlQWNjb3VudFJlc3BvbnNlSAASPAoQc3VibWl0X3RyYW5zZmVycxgCIAEoCzIgLmJhbmsudjEuU3VibWl0VHJhbnNmZXJzUmVzcG9uc2VIABJCChNzdWJtaXRfdHJhbnNhY3Rpb25zGAMgASgLMiMuYmFuay52MS5TdWJtaXRUcmFuc2FjdGlvbnNSZXNwb25zZUgAEg8KB2RpZmZlcnMYBCADKAlCCgoIcmVzcG9uc2UiXAoRR2V0QWNjb3VudFJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zItsDCgdBY2NvdW50EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIPCgdiYWxhbmNlGAIgASgDEhcKD2luaXRpYWxfYmFsYW5jZRgDIAEoAxIVCg1jcmVhdGVkX2luZGV4GAQgASgEEhIKCmNyZWF0ZWRfbnMYBSABKAYSEAoIY3VycmVuY3kYBiABKAkSFQoIZXhwb25lbnQYByABKA1IAIgBARINCgVmbG9vchgIIAEoAxIUCgdjZWlsaW5nGAkgASgDSAGIAQESDQoFc3RhdGUYCiABKAkSLAoGbGFiZWxzGAsgAygLMhwuYmFuay52MS5BY2NvdW50LkxhYmVsc0VudHJ5EhUKDXVwZGF0ZWRfaW5kZXgYDCABKAQSJgoIdmVsb2NpdHkYDSADKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlEgwKBGhlbGQYDiABKAMSEAoIaW5jb21pbmcYDyABKAMSFgoJYXZhaWxhYmxlGBAgASgDSAKIAQEaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUILCglfZXhwb25lbnRCCgoIX2NlaWxpbmdCDAoKX2F2YWlsYWJsZSJWChJHZXRBY2NvdW50UmVzcG9uc2USIQoHYWNjb3VudBgBIAEoCzIQLmJhbmsudjEuQWNjb3VudBINCgVpbmRleBgCIAEoBBIOCgZhZ2VfbXMYAyABKAQigQIKE0xpc3RBY2NvdW50c1JlcXVlc3QSDQoFYWZ0ZXIYASABKAkSDQoFbGltaXQYAiABKA0SDgoGc3lzdGVtGAMgASgIEiIKBHJlYWQYBCABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhAKCGF0X2luZGV4GAUgASgEEg4KBnByZWZpeBgGIAEoCRI4CgZsYWJlbHMYByADKAsyKC5iYW5rLnYxLkxpc3RBY2NvdW50c1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFYXRfbnMYCCABKAYaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK0AQoUTGlzdEFjY291bnRzUmVzcG9uc2USIgoIYWNjb3VudHMYASADKAsyEC5iYW5rLnYxLkFjY291bnQSDAoEbW9yZRgCIAEoCBINCgVpbmRleBgDIAEoBBIOCgZhZ2VfbXMYBCABKAQSEgoKbmV4dF9hZnRlchgFIAEoCRITCgtob2xkc19pbmRleBgGIAEoBBITCgtwcm92aXNpb25hbBgHIAEoCBINCgVhdF9ucxgIIAEoBiKcAwoUTGlzdFRyYW5zZmVyc1JlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEhAKCHNpbmNlX25zGAIgASgGEhAKCHVudGlsX25zGAMgASgGEhMKC3VudGlsX2luZGV4GAQgASgEEikKCHN0YXR1c2VzGAUgAygOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxIMCgR0ZXh0GAYgASgJEhQKDG5ld2VzdF9maXJzdBgHIAEoCBINCgVsaW1pdBgIIAEoDRISCgpwYWdlX3Rva2VuGAkgASgJEiIKBHJlYWQYCiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEhMKC3dpdGhfc3VmZml4GAsgASgIEhkKEXBhZ2VfdG9rZW5fc3VmZml4GAwgASgJEg0KBWtpbmRzGA0gAygJEhEKCXJlZmVyZW5jZRgOIAEoCRIWCg52YWx1ZV9kYXRlX21pbhgPIAEoCRIWCg52YWx1ZV9kYXRlX21heBgQIAEoCRIOCgZjYWxsZXIYESABKAkilwEKFUxpc3RUcmFuc2ZlcnNSZXNwb25zZRIkCgl0cmFuc2ZlcnMYASADKAsyES5iYW5rLnYxLlRyYW5zZmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRINCgVpbmRleBgDIAEoBBIOCgZhZ2VfbXMYBCABKAQSFAoHYmFsYW5jZRgFIAEoA0gAiAEBQgoKCF9iYWxhbmNlIoQKCghUcmFuc2ZlchIUCgxjbGllbnRfdHhfaWQYASABKAkSDgoGc291cmNlGAIgASgJEg4KBnRhcmdldBgDIAEoCRIOCgZhbW91bnQYBCABKAMSJwoGc3RhdHVzGAUgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxINCgVpbmRleBgGIAEoBBIPCgd0aW1lX25zGAcgASgGEhYKCWF2YWlsYWJsZRgIIAEoA0gAiAEBEgwKBG1lbW8YCSABKAkSEQoJcmVmZXJlbmNlGAogASgJEhAKCHJldmVyc2VzGAsgASgJEhQKB2JhbGFuY2UYDCABKANIAYgBARIPCgdtaXNzaW5nGA0gAygJEg4KBnJlYXNvbhgOIAEoCRIQCghjdXJyZW5jeRgPIAEoCRIVCghleHBvbmVudBgQIAEoDUgCiAEBEhIKCnZhbHVlX2RhdGUYESABKAkSLQoGbGFiZWxzGBIgAygLMh0uYmFuay52MS5UcmFuc2Zlci5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYEyABKAkSCwoDbGVnGBQgASgNEgwKBGxlZ3MYFSABKA0SDQoFYXNrZWQYFiABKAMSDQoFdXBfdG8YFyABKAgSDQoFc3dlZXAYGCABKAgSDQoFZm9yY2UYGSABKAgSEAoIcmV2ZXJzZWQYGiABKAMSDAoEa2luZBgbIAEoCRISCgVmbG9vchgcIAEoA0gDiAEBEhQKB2NlaWxpbmcYHSABKANIBIgBARINCgVzdGF0ZRgeIAEoCRI8Cg5hY2NvdW50X2xhYmVscxgfIAMoCzIkLmJhbmsudjEuVHJhbnNmZXIuQWNjb3VudExhYmVsc0VudHJ5EhAKCGV4aXN0X29rGCAgASgIEhgKC2JhbGFuY2VfbWluGCEgASgDSAWIAQESGAoLYmFsYW5jZV9tYXgYIiABKANIBogBARIaCg1hdmFpbGFibGVfbWluGCMgASgDSAeIAQESGgoNYXZhaWxhYmxlX21heBgkIAEoA0gIiAEBEhIKCmlzX2RlZmF1bHQYJSABKAgSDAoEaG9sZBgmIAEoCRIRCgRoZWxkGCcgASgDSAmIAQESEAoIcmVsZWFzZWQYKCABKAMSDAoEcmVzdBgpIAEoCBIRCglrZWVwX29wZW4YKiABKAgSGgoNZXhwaXJlc19pbl9tcxgrIAEoBEgKiAEBEhUKDW5ldmVyX2V4cGlyZXMYLCABKAgSKQoIdmVsb2NpdHkYLSABKAsyFy5iYW5rLnYxLlZlbG9jaXR5TGltaXRzEiYKCGV4Y2VlZGVkGC4gASgLMhQuYmFuay52MS5WZWxvY2l0eVVzZRIQCghsYXN0X2RheRgvIAEoCRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGjQKEkFjY291bnRMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgwKCl9hdmFpbGFibGVCCgoIX2JhbGFuY2VCCwoJX2V4cG9uZW50QggKBl9mbG9vckIKCghfY2VpbGluZ0IOCgxfYmFsYW5jZV9taW5CDgoMX2JhbGFuY2VfbWF4QhAKDl9hdmFpbGFibGVfbWluQhAKDl9hdmFpbGFibGVfbWF4QgcKBV9oZWxkQhAKDl9leHBpcmVzX2luX21zIsYBChJMaXN0Q2hhbmdlc1JlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg0KBWFmdGVyGAIgASgJEg0KBWxpbWl0GAMgASgNEiIKBHJlYWQYBCABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zEg8KB3dhaXRfbXMYBSABKA0SEwoLd2l0aF9zdWZmaXgYBiABKAgSFAoMYWZ0ZXJfc3VmZml4GAcgASgJEg0KBWtpbmRzGAggAygJInYKE0xpc3RDaGFuZ2VzUmVzcG9uc2USIAoHY2hhbmdlcxgBIAMoCzIPLmJhbmsudjEuQ2hhbmdlEhAKCHBvc2l0aW9uGAIgASgJEgwKBG1vcmUYAyABKAgSDQoFaW5kZXgYBCABKAQSDgoGYWdlX21zGAUgASgEIm0KBkNoYW5nZRIQCghwb3NpdGlvbhgBIAEoCRIiCgZvcGVuZWQYAiABKAsyEC5iYW5rLnYxLkFjY291bnRIABIlCgh0cmFuc2ZlchgDIAEoCzIRLmJhbmsudjEuVHJhbnNmZXJIAEIGCgR3aGF0MsgICg1MZWRnZXJTZXJ2aWNlElQKD1N1Ym1pdFRyYW5zZmVycxIfLmJhbmsudjEuU3VibWl0VHJhbnNmZXJzUmVxdWVzdBogLmJhbmsudjEuU3VibWl0VHJhbnNmZXJzUmVzcG9uc2USRQoKR2V0QWNjb3VudBIaLmJhbmsudjEuR2V0QWNjb3VudFJlcXVlc3QaGy5iYW5rLnYxLkdldEFjY291bnRSZXNwb25zZRJLCgxMaXN0QWNjb3VudHMSHC5iYW5rLnYxLkxpc3RBY2NvdW50c1JlcXVlc3QaHS5iYW5rLnYxLkxpc3RBY2NvdW50c1Jlc3BvbnNlEk4KDUxpc3RUcmFuc2ZlcnMSHS5iYW5rLnYxLkxpc3RUcmFuc2ZlcnNSZXF1ZXN0Gh4uYmFuay52MS5MaXN0VHJhbnNmZXJzUmVzcG9uc2USSAoLTGlzdENoYW5nZXMSGy5iYW5rLnYxLkxpc3RDaGFuZ2VzUmVxdWVzdBocLmJhbmsudjEuTGlzdENoYW5nZXNSZXNwb25zZRJLCgxXYXRjaENoYW5nZXMSGy5iYW5rLnYxLkxpc3RDaGFuZ2VzUmVxdWVzdBocLmJhbmsudjEuTGlzdENoYW5nZXNSZXNwb25zZTABEl0KElN1Ym1pdFRyYW5zYWN0aW9ucxIiLmJhbmsudjEuU3VibWl0VHJhbnNhY3Rpb25zUmVxdWVzdBojLmJhbmsudjEuU3VibWl0VHJhbnNhY3Rpb25zUmVzcG9uc2USUQoOR2V0VHJhbnNhY3Rpb24SHi5iYW5rLnYxLkdldFRyYW5zYWN0aW9uUmVxdWVzdBofLmJhbmsudjEuR2V0VHJhbnNhY3Rpb25SZXNwb25zZRJRCg5MaXN0Q3VycmVuY2llcxIeLmJhbmsudjEuTGlzdEN1cnJlbmNpZXNSZXF1ZXN0Gh8uYmFuay52MS5MaXN0Q3VycmVuY2llc1Jlc3BvbnNlEkgKC1N1bUJhbGFuY2VzEhsuYmFuay52MS5TdW1CYWxhbmNlc1JlcXVlc3QaHC5iYW5rLnYxLlN1bUJhbGFuY2VzUmVzcG9uc2USOQoGRHJ5UnVuEhYuYmFuay52MS5EcnlSdW5SZXF1ZXN0GhcuYmFuay52MS5EcnlSdW5SZXNwb25zZRI8CgdHZXRIb2xkEhcuYmFuay52MS5HZXRIb2xkUmVxdWVzdBoYLmJhbmsudjEuR2V0SG9sZFJlc3BvbnNlEkIKCUxpc3RIb2xkcxIZLmJhbmsudjEuTGlzdEhvbGRzUmVxdWVzdBoaLmJhbmsudjEuTGlzdEhvbGRzUmVzcG9uc2USWgoRTGlzdENsb3NlZFBlcmlvZHMSIS5iYW5rLnYxLkxpc3RDbG9zZWRQZXJpb2RzUmVxdWVzdBoiLmJhbmsudjEuTGlzdENsb3NlZFBlcmlvZHNSZXNwb25zZUIWWhRiYW5rY2x1c3Rlci9sZWRnZXJ2MWIGcHJvdG8z", [file_bankd_pb_bank]);
 
 /**
  * Columns of equal length, at most 8,192 rows: a thousand transfers decode in microseconds.
@@ -183,11 +183,16 @@ export type TransferDetail = Message<"bank.v1.TransferDetail"> & {
   repeated: boolean;
 
   /**
-   * as in TransferResponse
+   * these two as in TransferResponse
    *
    * @generated from field: string reason = 8;
    */
   reason: string;
+
+  /**
+   * @generated from field: bank.v1.VelocityUse exceeded = 9;
+   */
+  exceeded?: VelocityUse;
 };
 
 /**
@@ -308,6 +313,34 @@ export type Leg = Message<"bank.v1.Leg"> & {
      */
     value: CurrencyLeg;
     case: "currency";
+  } | {
+    /**
+     * these three need cluster version 8
+     *
+     * @generated from field: bank.v1.HoldLeg hold = 6;
+     */
+    value: HoldLeg;
+    case: "hold";
+  } | {
+    /**
+     * @generated from field: bank.v1.CaptureLeg capture = 7;
+     */
+    value: CaptureLeg;
+    case: "capture";
+  } | {
+    /**
+     * @generated from field: bank.v1.ReleaseLeg release = 8;
+     */
+    value: ReleaseLeg;
+    case: "release";
+  } | {
+    /**
+     * it needs cluster version 9
+     *
+     * @generated from field: bank.v1.ClosePeriodLeg close_period = 9;
+     */
+    value: ClosePeriodLeg;
+    case: "closePeriod";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -369,7 +402,7 @@ export type TransferLeg = Message<"bank.v1.TransferLeg"> & {
   reverses: string;
 
   /**
-   * move as much as the source's floor allows, at most the amount; not with force or reverses
+   * move as much as the source's floor and velocity limits allow, at most the amount; not with force or reverses
    *
    * @generated from field: bool up_to = 6;
    */
@@ -383,7 +416,7 @@ export type TransferLeg = Message<"bank.v1.TransferLeg"> & {
   sweep: boolean;
 
   /**
-   * skip floor, ceiling and freeze, but not the state "closed"
+   * skip floor, ceiling, freeze and velocity limits, but not the state "closed"
    *
    * @generated from field: bool force = 8;
    */
@@ -396,6 +429,197 @@ export type TransferLeg = Message<"bank.v1.TransferLeg"> & {
  */
 export const TransferLegSchema: GenMessage<TransferLeg> = /*@__PURE__*/
   messageDesc(file_bankd_pb_ledger, 6);
+
+/**
+ * Reserves money of the source for the target. The id of this leg is the id of the hold.
+ *
+ * @generated from message bank.v1.HoldLeg
+ */
+export type HoldLeg = Message<"bank.v1.HoldLeg"> & {
+  /**
+   * these six as in TransferLeg
+   *
+   * @generated from field: string source = 1;
+   */
+  source: string;
+
+  /**
+   * @generated from field: string target = 2;
+   */
+  target: string;
+
+  /**
+   * @generated from field: int64 amount = 3;
+   */
+  amount: bigint;
+
+  /**
+   * @generated from field: string currency = 4;
+   */
+  currency: string;
+
+  /**
+   * @generated from field: bool up_to = 6;
+   */
+  upTo: boolean;
+
+  /**
+   * @generated from field: bool force = 8;
+   */
+  force: boolean;
+
+  /**
+   * after the time of its log entry: 1 ms to 3,660 days; absent: 7 days
+   *
+   * @generated from field: optional uint64 expires_in_ms = 9;
+   */
+  expiresInMs?: bigint;
+
+  /**
+   * not with expires_in_ms
+   *
+   * @generated from field: bool never_expires = 10;
+   */
+  neverExpires: boolean;
+};
+
+/**
+ * Describes the message bank.v1.HoldLeg.
+ * Use `create(HoldLegSchema)` to create a new message.
+ */
+export const HoldLegSchema: GenMessage<HoldLeg> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 7);
+
+/**
+ * Moves money that a hold has reserved. It cannot fail for funds.
+ *
+ * @generated from message bank.v1.CaptureLeg
+ */
+export type CaptureLeg = Message<"bank.v1.CaptureLeg"> & {
+  /**
+   * the accounts of the hold, and their currency
+   *
+   * @generated from field: string source = 1;
+   */
+  source: string;
+
+  /**
+   * @generated from field: string target = 2;
+   */
+  target: string;
+
+  /**
+   * minor units, 1 or more, unless `rest` is set
+   *
+   * @generated from field: int64 amount = 3;
+   */
+  amount: bigint;
+
+  /**
+   * @generated from field: string currency = 4;
+   */
+  currency: string;
+
+  /**
+   * skip a freeze
+   *
+   * @generated from field: bool force = 8;
+   */
+  force: boolean;
+
+  /**
+   * its id
+   *
+   * @generated from field: string hold = 9;
+   */
+  hold: string;
+
+  /**
+   * instead of an amount: all that is still held
+   *
+   * @generated from field: bool rest = 10;
+   */
+  rest: boolean;
+
+  /**
+   * the hold keeps what is left. Otherwise that is released, and the hold ends
+   *
+   * @generated from field: bool keep_open = 11;
+   */
+  keepOpen: boolean;
+};
+
+/**
+ * Describes the message bank.v1.CaptureLeg.
+ * Use `create(CaptureLegSchema)` to create a new message.
+ */
+export const CaptureLegSchema: GenMessage<CaptureLeg> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 8);
+
+/**
+ * Gives reserved money back to the source. The hold ends if nothing is left.
+ *
+ * @generated from message bank.v1.ReleaseLeg
+ */
+export type ReleaseLeg = Message<"bank.v1.ReleaseLeg"> & {
+  /**
+   * all as in CaptureLeg
+   *
+   * @generated from field: string source = 1;
+   */
+  source: string;
+
+  /**
+   * @generated from field: string target = 2;
+   */
+  target: string;
+
+  /**
+   * @generated from field: int64 amount = 3;
+   */
+  amount: bigint;
+
+  /**
+   * @generated from field: string currency = 4;
+   */
+  currency: string;
+
+  /**
+   * @generated from field: string hold = 9;
+   */
+  hold: string;
+
+  /**
+   * @generated from field: bool rest = 10;
+   */
+  rest: boolean;
+};
+
+/**
+ * Describes the message bank.v1.ReleaseLeg.
+ * Use `create(ReleaseLegSchema)` to create a new message.
+ */
+export const ReleaseLegSchema: GenMessage<ReleaseLeg> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 9);
+
+/**
+ * All velocity limits of an account: at most 4, and no two with the same direction and period.
+ *
+ * @generated from message bank.v1.VelocityLimits
+ */
+export type VelocityLimits = Message<"bank.v1.VelocityLimits"> & {
+  /**
+   * @generated from field: repeated bank.v1.VelocityLimit limits = 1;
+   */
+  limits: VelocityLimit[];
+};
+
+/**
+ * Describes the message bank.v1.VelocityLimits.
+ * Use `create(VelocityLimitsSchema)` to create a new message.
+ */
+export const VelocityLimitsSchema: GenMessage<VelocityLimits> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 10);
 
 /**
  * Opens an account with the balance 0.
@@ -443,6 +667,13 @@ export type OpenLeg = Message<"bank.v1.OpenLeg"> & {
    * @generated from field: bool exist_ok = 7;
    */
   existOk: boolean;
+
+  /**
+   * as in UpdateLeg
+   *
+   * @generated from field: bank.v1.VelocityLimits velocity = 8;
+   */
+  velocity?: VelocityLimits;
 };
 
 /**
@@ -450,7 +681,7 @@ export type OpenLeg = Message<"bank.v1.OpenLeg"> & {
  * Use `create(OpenLegSchema)` to create a new message.
  */
 export const OpenLegSchema: GenMessage<OpenLeg> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 7);
+  messageDesc(file_bankd_pb_ledger, 11);
 
 /**
  * Changes the settings that it names, and no others.
@@ -490,6 +721,13 @@ export type UpdateLeg = Message<"bank.v1.UpdateLeg"> & {
    * @generated from field: map<string, string> account_labels = 6;
    */
   accountLabels: { [key: string]: string };
+
+  /**
+   * replaces all limits; an empty list removes them. It needs cluster version 8
+   *
+   * @generated from field: bank.v1.VelocityLimits velocity = 8;
+   */
+  velocity?: VelocityLimits;
 };
 
 /**
@@ -497,10 +735,10 @@ export type UpdateLeg = Message<"bank.v1.UpdateLeg"> & {
  * Use `create(UpdateLegSchema)` to create a new message.
  */
 export const UpdateLegSchema: GenMessage<UpdateLeg> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 8);
+  messageDesc(file_bankd_pb_ledger, 12);
 
 /**
- * Refuses the transaction unless all that it names holds at this place. What is available is the balance above the floor.
+ * Refuses the transaction unless all that it names holds at this place. What is available is the balance above the floor, less what is held.
  *
  * @generated from message bank.v1.CheckLeg
  */
@@ -538,7 +776,7 @@ export type CheckLeg = Message<"bank.v1.CheckLeg"> & {
  * Use `create(CheckLegSchema)` to create a new message.
  */
 export const CheckLegSchema: GenMessage<CheckLeg> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 9);
+  messageDesc(file_bankd_pb_ledger, 13);
 
 /**
  * Adds a currency. If the bank has exactly this one already, it succeeds and changes nothing.
@@ -573,7 +811,29 @@ export type CurrencyLeg = Message<"bank.v1.CurrencyLeg"> & {
  * Use `create(CurrencyLegSchema)` to create a new message.
  */
 export const CurrencyLegSchema: GenMessage<CurrencyLeg> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 10);
+  messageDesc(file_bankd_pb_ledger, 14);
+
+/**
+ * Closes all days up to one that has ended in every time zone. From then on a leg with a value date on one of them is refused,
+ * PERIOD_CLOSED. It cannot be undone. If the day is closed already, it succeeds and changes nothing.
+ *
+ * @generated from message bank.v1.ClosePeriodLeg
+ */
+export type ClosePeriodLeg = Message<"bank.v1.ClosePeriodLeg"> & {
+  /**
+   * as in 2026-11-30
+   *
+   * @generated from field: string last_day = 1;
+   */
+  lastDay: string;
+};
+
+/**
+ * Describes the message bank.v1.ClosePeriodLeg.
+ * Use `create(ClosePeriodLegSchema)` to create a new message.
+ */
+export const ClosePeriodLegSchema: GenMessage<ClosePeriodLeg> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 15);
 
 /**
  * @generated from message bank.v1.SubmitTransactionsResponse
@@ -599,7 +859,7 @@ export type SubmitTransactionsResponse = Message<"bank.v1.SubmitTransactionsResp
  * Use `create(SubmitTransactionsResponseSchema)` to create a new message.
  */
 export const SubmitTransactionsResponseSchema: GenMessage<SubmitTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 11);
+  messageDesc(file_bankd_pb_ledger, 16);
 
 /**
  * @generated from message bank.v1.TransactionOutcome
@@ -641,13 +901,15 @@ export type TransactionOutcome = Message<"bank.v1.TransactionOutcome"> & {
   leg: number;
 
   /**
-   * as in TransferDetail; CEILING_EXCEEDED: the room below the ceiling; CHECK_FAILED: the value found
+   * as in TransferDetail; CEILING_EXCEEDED: the room below the ceiling; CHECK_FAILED: the value found;
    *
    * @generated from field: optional int64 available = 6;
    */
   available?: bigint;
 
   /**
+   * HOLD_EXCEEDED: what is still held
+   *
    * as in TransferDetail
    *
    * @generated from field: repeated string missing = 7;
@@ -669,11 +931,18 @@ export type TransactionOutcome = Message<"bank.v1.TransactionOutcome"> & {
   repeated: boolean;
 
   /**
-   * if the status is OK and a leg has up_to: what each leg moved, minor units
+   * if the status is OK and a leg has up_to or rest: what each leg moved, reserved or released
    *
    * @generated from field: repeated int64 amounts = 10;
    */
   amounts: bigint[];
+
+  /**
+   * as in TransferResponse
+   *
+   * @generated from field: bank.v1.VelocityUse exceeded = 11;
+   */
+  exceeded?: VelocityUse;
 };
 
 /**
@@ -681,7 +950,7 @@ export type TransactionOutcome = Message<"bank.v1.TransactionOutcome"> & {
  * Use `create(TransactionOutcomeSchema)` to create a new message.
  */
 export const TransactionOutcomeSchema: GenMessage<TransactionOutcome> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 12);
+  messageDesc(file_bankd_pb_ledger, 17);
 
 /**
  * @generated from message bank.v1.GetTransactionRequest
@@ -705,7 +974,7 @@ export type GetTransactionRequest = Message<"bank.v1.GetTransactionRequest"> & {
  * Use `create(GetTransactionRequestSchema)` to create a new message.
  */
 export const GetTransactionRequestSchema: GenMessage<GetTransactionRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 13);
+  messageDesc(file_bankd_pb_ledger, 18);
 
 /**
  * @generated from message bank.v1.GetTransactionResponse
@@ -738,7 +1007,249 @@ export type GetTransactionResponse = Message<"bank.v1.GetTransactionResponse"> &
  * Use `create(GetTransactionResponseSchema)` to create a new message.
  */
 export const GetTransactionResponseSchema: GenMessage<GetTransactionResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 14);
+  messageDesc(file_bankd_pb_ledger, 19);
+
+/**
+ * @generated from message bank.v1.Hold
+ */
+export type Hold = Message<"bank.v1.Hold"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string source = 2;
+   */
+  source: string;
+
+  /**
+   * @generated from field: string target = 3;
+   */
+  target: string;
+
+  /**
+   * "open"; "due" (past its expiry, and still counted as held); "captured", "released" or "expired" (by the row
+   *
+   * @generated from field: string state = 4;
+   */
+  state: string;
+
+  /**
+   * that ended it); "refused" or "empty" (it never opened). The node's checked clock says what is due (K41)
+   *
+   * what it reserved, minor units: the sum of the next four
+   *
+   * @generated from field: int64 amount = 5;
+   */
+  amount: bigint;
+
+  /**
+   * what is still reserved
+   *
+   * @generated from field: int64 held = 6;
+   */
+  held: bigint;
+
+  /**
+   * @generated from field: int64 captured = 7;
+   */
+  captured: bigint;
+
+  /**
+   * by releases, and by a final capture
+   *
+   * @generated from field: int64 released = 8;
+   */
+  released: bigint;
+
+  /**
+   * @generated from field: int64 expired = 9;
+   */
+  expired: bigint;
+
+  /**
+   * nanoseconds since 1970 UTC
+   *
+   * @generated from field: fixed64 created_ns = 10;
+   */
+  createdNs: bigint;
+
+  /**
+   * 0: never
+   *
+   * @generated from field: fixed64 expires_ns = 11;
+   */
+  expiresNs: bigint;
+
+  /**
+   * its code; empty: the default currency, which has none yet
+   *
+   * @generated from field: string currency = 12;
+   */
+  currency: string;
+
+  /**
+   * decimals of the currency; absent: 2
+   *
+   * @generated from field: optional uint32 exponent = 13;
+   */
+  exponent?: number;
+
+  /**
+   * the authenticated caller that placed it; empty: not known
+   *
+   * @generated from field: string caller = 14;
+   */
+  caller: string;
+};
+
+/**
+ * Describes the message bank.v1.Hold.
+ * Use `create(HoldSchema)` to create a new message.
+ */
+export const HoldSchema: GenMessage<Hold> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 20);
+
+/**
+ * @generated from message bank.v1.GetHoldRequest
+ */
+export type GetHoldRequest = Message<"bank.v1.GetHoldRequest"> & {
+  /**
+   * the id of its leg
+   *
+   * @generated from field: string hold = 1;
+   */
+  hold: string;
+
+  /**
+   * @generated from field: bank.v1.ReadOptions read = 2;
+   */
+  read?: ReadOptions;
+};
+
+/**
+ * Describes the message bank.v1.GetHoldRequest.
+ * Use `create(GetHoldRequestSchema)` to create a new message.
+ */
+export const GetHoldRequestSchema: GenMessage<GetHoldRequest> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 21);
+
+/**
+ * @generated from message bank.v1.GetHoldResponse
+ */
+export type GetHoldResponse = Message<"bank.v1.GetHoldResponse"> & {
+  /**
+   * @generated from field: bank.v1.Hold hold = 1;
+   */
+  hold?: Hold;
+
+  /**
+   * its own row, and then the captures, releases and the expiry that took effect: at most 102
+   *
+   * @generated from field: repeated bank.v1.Transfer rows = 2;
+   */
+  rows: Transfer[];
+
+  /**
+   * log index that the answer reflects
+   *
+   * @generated from field: uint64 index = 3;
+   */
+  index: bigint;
+
+  /**
+   * BOUNDED and STALE: milliseconds since a quorum-confirmed leader was heard
+   *
+   * @generated from field: uint64 age_ms = 4;
+   */
+  ageMs: bigint;
+};
+
+/**
+ * Describes the message bank.v1.GetHoldResponse.
+ * Use `create(GetHoldResponseSchema)` to create a new message.
+ */
+export const GetHoldResponseSchema: GenMessage<GetHoldResponse> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 22);
+
+/**
+ * Each page is of its own log index. A hold that stays open while the pages are read is on exactly one of them.
+ *
+ * @generated from message bank.v1.ListHoldsRequest
+ */
+export type ListHoldsRequest = Message<"bank.v1.ListHoldsRequest"> & {
+  /**
+   * only holds from or to it; absent: any
+   *
+   * @generated from field: bank.v1.AccountId account = 1;
+   */
+  account?: AccountId;
+
+  /**
+   * the next_after of the page before; empty: from the start
+   *
+   * @generated from field: string after = 2;
+   */
+  after: string;
+
+  /**
+   * 1 to 1,000; 0 means 100
+   *
+   * @generated from field: uint32 limit = 3;
+   */
+  limit: number;
+
+  /**
+   * @generated from field: bank.v1.ReadOptions read = 4;
+   */
+  read?: ReadOptions;
+};
+
+/**
+ * Describes the message bank.v1.ListHoldsRequest.
+ * Use `create(ListHoldsRequestSchema)` to create a new message.
+ */
+export const ListHoldsRequestSchema: GenMessage<ListHoldsRequest> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 23);
+
+/**
+ * @generated from message bank.v1.ListHoldsResponse
+ */
+export type ListHoldsResponse = Message<"bank.v1.ListHoldsResponse"> & {
+  /**
+   * @generated from field: repeated bank.v1.Hold holds = 1;
+   */
+  holds: Hold[];
+
+  /**
+   * empty: this is the last page. Otherwise go on, even if this page is short or empty
+   *
+   * @generated from field: string next_after = 2;
+   */
+  nextAfter: string;
+
+  /**
+   * log index that the answer reflects
+   *
+   * @generated from field: uint64 index = 3;
+   */
+  index: bigint;
+
+  /**
+   * BOUNDED and STALE: milliseconds since a quorum-confirmed leader was heard
+   *
+   * @generated from field: uint64 age_ms = 4;
+   */
+  ageMs: bigint;
+};
+
+/**
+ * Describes the message bank.v1.ListHoldsResponse.
+ * Use `create(ListHoldsResponseSchema)` to create a new message.
+ */
+export const ListHoldsResponseSchema: GenMessage<ListHoldsResponse> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 24);
 
 /**
  * @generated from message bank.v1.Currency
@@ -769,7 +1280,7 @@ export type Currency = Message<"bank.v1.Currency"> & {
  * Use `create(CurrencySchema)` to create a new message.
  */
 export const CurrencySchema: GenMessage<Currency> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 15);
+  messageDesc(file_bankd_pb_ledger, 25);
 
 /**
  * @generated from message bank.v1.ListCurrenciesRequest
@@ -786,7 +1297,7 @@ export type ListCurrenciesRequest = Message<"bank.v1.ListCurrenciesRequest"> & {
  * Use `create(ListCurrenciesRequestSchema)` to create a new message.
  */
 export const ListCurrenciesRequestSchema: GenMessage<ListCurrenciesRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 16);
+  messageDesc(file_bankd_pb_ledger, 26);
 
 /**
  * @generated from message bank.v1.ListCurrenciesResponse
@@ -819,7 +1330,90 @@ export type ListCurrenciesResponse = Message<"bank.v1.ListCurrenciesResponse"> &
  * Use `create(ListCurrenciesResponseSchema)` to create a new message.
  */
 export const ListCurrenciesResponseSchema: GenMessage<ListCurrenciesResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 17);
+  messageDesc(file_bankd_pb_ledger, 27);
+
+/**
+ * @generated from message bank.v1.ClosedPeriod
+ */
+export type ClosedPeriod = Message<"bank.v1.ClosedPeriod"> & {
+  /**
+   * as in 2026-11-30
+   *
+   * @generated from field: string last_day = 1;
+   */
+  lastDay: string;
+
+  /**
+   * log index of the entry that closed it
+   *
+   * @generated from field: uint64 index = 2;
+   */
+  index: bigint;
+
+  /**
+   * stamp of that entry, nanoseconds since 1970 UTC
+   *
+   * @generated from field: fixed64 time_ns = 3;
+   */
+  timeNs: bigint;
+};
+
+/**
+ * Describes the message bank.v1.ClosedPeriod.
+ * Use `create(ClosedPeriodSchema)` to create a new message.
+ */
+export const ClosedPeriodSchema: GenMessage<ClosedPeriod> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 28);
+
+/**
+ * @generated from message bank.v1.ListClosedPeriodsRequest
+ */
+export type ListClosedPeriodsRequest = Message<"bank.v1.ListClosedPeriodsRequest"> & {
+  /**
+   * @generated from field: bank.v1.ReadOptions read = 1;
+   */
+  read?: ReadOptions;
+};
+
+/**
+ * Describes the message bank.v1.ListClosedPeriodsRequest.
+ * Use `create(ListClosedPeriodsRequestSchema)` to create a new message.
+ */
+export const ListClosedPeriodsRequestSchema: GenMessage<ListClosedPeriodsRequest> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 29);
+
+/**
+ * @generated from message bank.v1.ListClosedPeriodsResponse
+ */
+export type ListClosedPeriodsResponse = Message<"bank.v1.ListClosedPeriodsResponse"> & {
+  /**
+   * the oldest first. Each begins after the last day of the one before
+   *
+   * @generated from field: repeated bank.v1.ClosedPeriod periods = 1;
+   */
+  periods: ClosedPeriod[];
+
+  /**
+   * log index that the answer reflects
+   *
+   * @generated from field: uint64 index = 2;
+   */
+  index: bigint;
+
+  /**
+   * BOUNDED and STALE: milliseconds since a quorum-confirmed leader was heard
+   *
+   * @generated from field: uint64 age_ms = 3;
+   */
+  ageMs: bigint;
+};
+
+/**
+ * Describes the message bank.v1.ListClosedPeriodsResponse.
+ * Use `create(ListClosedPeriodsResponseSchema)` to create a new message.
+ */
+export const ListClosedPeriodsResponseSchema: GenMessage<ListClosedPeriodsResponse> = /*@__PURE__*/
+  messageDesc(file_bankd_pb_ledger, 30);
 
 /**
  * @generated from message bank.v1.SumBalancesRequest
@@ -848,6 +1442,18 @@ export type SumBalancesRequest = Message<"bank.v1.SumBalancesRequest"> & {
    * @generated from field: bank.v1.ReadOptions read = 4;
    */
   read?: ReadOptions;
+
+  /**
+   * these two as in ListAccountsRequest. With either, `held` and `incoming` are unknown, and empty
+   *
+   * @generated from field: uint64 at_index = 5;
+   */
+  atIndex: bigint;
+
+  /**
+   * @generated from field: fixed64 at_ns = 6;
+   */
+  atNs: bigint;
 };
 
 /**
@@ -855,7 +1461,7 @@ export type SumBalancesRequest = Message<"bank.v1.SumBalancesRequest"> & {
  * Use `create(SumBalancesRequestSchema)` to create a new message.
  */
 export const SumBalancesRequestSchema: GenMessage<SumBalancesRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 18);
+  messageDesc(file_bankd_pb_ledger, 31);
 
 /**
  * @generated from message bank.v1.SumBalancesResponse
@@ -874,6 +1480,18 @@ export type SumBalancesResponse = Message<"bank.v1.SumBalancesResponse"> & {
    * @generated from field: uint64 index = 2;
    */
   index: bigint;
+
+  /**
+   * these two as in ListAccountsResponse
+   *
+   * @generated from field: bool provisional = 3;
+   */
+  provisional: boolean;
+
+  /**
+   * @generated from field: fixed64 at_ns = 4;
+   */
+  atNs: bigint;
 };
 
 /**
@@ -881,7 +1499,7 @@ export type SumBalancesResponse = Message<"bank.v1.SumBalancesResponse"> & {
  * Use `create(SumBalancesResponseSchema)` to create a new message.
  */
 export const SumBalancesResponseSchema: GenMessage<SumBalancesResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 19);
+  messageDesc(file_bankd_pb_ledger, 32);
 
 /**
  * @generated from message bank.v1.BalanceSum
@@ -903,6 +1521,25 @@ export type BalanceSum = Message<"bank.v1.BalanceSum"> & {
    * @generated from field: uint64 accounts = 3;
    */
   accounts: bigint;
+
+  /**
+   * these two as the balance; empty: 0
+   *
+   * @generated from field: string held = 4;
+   */
+  held: string;
+
+  /**
+   * @generated from field: string incoming = 5;
+   */
+  incoming: string;
+
+  /**
+   * only with at_index or at_ns: the sum of the balances above 0
+   *
+   * @generated from field: string positive = 6;
+   */
+  positive: string;
 };
 
 /**
@@ -910,15 +1547,16 @@ export type BalanceSum = Message<"bank.v1.BalanceSum"> & {
  * Use `create(BalanceSumSchema)` to create a new message.
  */
 export const BalanceSumSchema: GenMessage<BalanceSum> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 20);
+  messageDesc(file_bankd_pb_ledger, 33);
 
 /**
  * At most 500 calls, with 8,192 transfers in all; a leg counts as 8 transfers. A call that is invalid, or too new for the cluster
  * version, fails the request with the error of the real call.
  *
  * A longer run takes several requests. The node remembers nothing between them, so the client carries what they change, under the keys
- * "account ann", "row order-7#1" (any row's id), "request r-1" (a request_id) and "currencies". CreateAccount also names
- * "account @opening", and a reversal the row of its original.
+ * "account ann", "row order-7#1" (any row's id), "request r-1" (a request_id), "hold stay-4" and "currencies". Every
+ * request names "currencies", which also has the time of the run, the closed period and the number of open holds.
+ * CreateAccount also names "account @opening", a reversal the row of its original, and a hold, a capture or a release its hold.
  *
  * @generated from message bank.v1.DryRunRequest
  */
@@ -964,7 +1602,7 @@ export type DryRunRequest = Message<"bank.v1.DryRunRequest"> & {
  * Use `create(DryRunRequestSchema)` to create a new message.
  */
 export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 21);
+  messageDesc(file_bankd_pb_ledger, 34);
 
 /**
  * @generated from message bank.v1.DryRunCall
@@ -999,7 +1637,7 @@ export type DryRunCall = Message<"bank.v1.DryRunCall"> & {
  * Use `create(DryRunCallSchema)` to create a new message.
  */
 export const DryRunCallSchema: GenMessage<DryRunCall> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 22);
+  messageDesc(file_bankd_pb_ledger, 35);
 
 /**
  * @generated from message bank.v1.DryRunResponse
@@ -1039,7 +1677,7 @@ export type DryRunResponse = Message<"bank.v1.DryRunResponse"> & {
  * Use `create(DryRunResponseSchema)` to create a new message.
  */
 export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 23);
+  messageDesc(file_bankd_pb_ledger, 36);
 
 /**
  * @generated from message bank.v1.DryRunAnswer
@@ -1081,7 +1719,7 @@ export type DryRunAnswer = Message<"bank.v1.DryRunAnswer"> & {
  * Use `create(DryRunAnswerSchema)` to create a new message.
  */
 export const DryRunAnswerSchema: GenMessage<DryRunAnswer> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 24);
+  messageDesc(file_bankd_pb_ledger, 37);
 
 /**
  * @generated from message bank.v1.GetAccountRequest
@@ -1103,7 +1741,7 @@ export type GetAccountRequest = Message<"bank.v1.GetAccountRequest"> & {
  * Use `create(GetAccountRequestSchema)` to create a new message.
  */
 export const GetAccountRequestSchema: GenMessage<GetAccountRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 25);
+  messageDesc(file_bankd_pb_ledger, 38);
 
 /**
  * @generated from message bank.v1.Account
@@ -1157,7 +1795,7 @@ export type Account = Message<"bank.v1.Account"> & {
   exponent?: number;
 
   /**
-   * The present settings, also in a list of a past moment. A Change has none: they are in the rows "open" and "update".
+   * The present settings, also with at_index. A Change and a list with at_ns have none: they are in the rows "open" and "update".
    *
    * minor units; -2^63: no floor
    *
@@ -1190,6 +1828,30 @@ export type Account = Message<"bank.v1.Account"> & {
    * @generated from field: uint64 updated_index = 12;
    */
   updatedIndex: bigint;
+
+  /**
+   * its limits, with what is used in the period of the node's checked clock (K41)
+   *
+   * @generated from field: repeated bank.v1.VelocityUse velocity = 13;
+   */
+  velocity: VelocityUse[];
+
+  /**
+   * these three as in GetBalanceResponse. A Change and a list with at_ns have none
+   *
+   * @generated from field: int64 held = 14;
+   */
+  held: bigint;
+
+  /**
+   * @generated from field: int64 incoming = 15;
+   */
+  incoming: bigint;
+
+  /**
+   * @generated from field: optional int64 available = 16;
+   */
+  available?: bigint;
 };
 
 /**
@@ -1197,7 +1859,7 @@ export type Account = Message<"bank.v1.Account"> & {
  * Use `create(AccountSchema)` to create a new message.
  */
 export const AccountSchema: GenMessage<Account> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 26);
+  messageDesc(file_bankd_pb_ledger, 39);
 
 /**
  * @generated from message bank.v1.GetAccountResponse
@@ -1228,11 +1890,13 @@ export type GetAccountResponse = Message<"bank.v1.GetAccountResponse"> & {
  * Use `create(GetAccountResponseSchema)` to create a new message.
  */
 export const GetAccountResponseSchema: GenMessage<GetAccountResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 27);
+  messageDesc(file_bankd_pb_ledger, 40);
 
 /**
  * For a list of one moment, ask for the first page without at_index, and for all others with the index of the first. An older node ignores
  * at_index: the index of its answer shows whether the page is of that moment.
+ *
+ * For a trial balance, set `system` and `at_ns`, and repeat both on all pages. SumBalances with the same fields gives the sums, which are 0.
  *
  * @generated from message bank.v1.ListAccountsRequest
  */
@@ -1283,6 +1947,14 @@ export type ListAccountsRequest = Message<"bank.v1.ListAccountsRequest"> & {
    * @generated from field: map<string, string> labels = 7;
    */
   labels: { [key: string]: string };
+
+  /**
+   * The accounts as they were right before this time, nanoseconds since 1970 UTC; 0: no such condition. With at_index, the earlier moment
+   * counts. The accounts then have only the fields 1 to 7, because their settings and holds of then are not known.
+   *
+   * @generated from field: fixed64 at_ns = 8;
+   */
+  atNs: bigint;
 };
 
 /**
@@ -1290,7 +1962,7 @@ export type ListAccountsRequest = Message<"bank.v1.ListAccountsRequest"> & {
  * Use `create(ListAccountsRequestSchema)` to create a new message.
  */
 export const ListAccountsRequestSchema: GenMessage<ListAccountsRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 28);
+  messageDesc(file_bankd_pb_ledger, 41);
 
 /**
  * @generated from message bank.v1.ListAccountsResponse
@@ -1328,6 +2000,27 @@ export type ListAccountsResponse = Message<"bank.v1.ListAccountsResponse"> & {
    * @generated from field: string next_after = 5;
    */
   nextAfter: string;
+
+  /**
+   * With at_index: if `held` and `incoming` of then are no longer known, the later log index that they reflect. Otherwise 0.
+   *
+   * @generated from field: uint64 holds_index = 6;
+   */
+  holdsIndex: bigint;
+
+  /**
+   * at_ns has not come by the node's checked clock: these are the balances as of `index`, and they may still change
+   *
+   * @generated from field: bool provisional = 7;
+   */
+  provisional: boolean;
+
+  /**
+   * that of the request. If it is 0 instead, an older node has ignored it, and these are the present balances
+   *
+   * @generated from field: fixed64 at_ns = 8;
+   */
+  atNs: bigint;
 };
 
 /**
@@ -1335,7 +2028,7 @@ export type ListAccountsResponse = Message<"bank.v1.ListAccountsResponse"> & {
  * Use `create(ListAccountsResponseSchema)` to create a new message.
  */
 export const ListAccountsResponseSchema: GenMessage<ListAccountsResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 29);
+  messageDesc(file_bankd_pb_ledger, 42);
 
 /**
  * All conditions must hold. A page ends early, and may even be empty, if many transfers were looked at: go on while there is a
@@ -1427,7 +2120,7 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
   pageTokenSuffix: string;
 
   /**
-   * rows of one of these kinds (see Transfer); none: only transfers
+   * rows of one of these kinds (see Transfer); none: transfers and captures
    *
    * @generated from field: repeated string kinds = 13;
    */
@@ -1453,6 +2146,13 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
    * @generated from field: string value_date_max = 16;
    */
   valueDateMax: string;
+
+  /**
+   * only rows that the caller of this name sent
+   *
+   * @generated from field: string caller = 17;
+   */
+  caller: string;
 };
 
 /**
@@ -1460,7 +2160,7 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
  * Use `create(ListTransfersRequestSchema)` to create a new message.
  */
 export const ListTransfersRequestSchema: GenMessage<ListTransfersRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 30);
+  messageDesc(file_bankd_pb_ledger, 43);
 
 /**
  * @generated from message bank.v1.ListTransfersResponse
@@ -1507,7 +2207,7 @@ export type ListTransfersResponse = Message<"bank.v1.ListTransfersResponse"> & {
  * Use `create(ListTransfersResponseSchema)` to create a new message.
  */
 export const ListTransfersResponseSchema: GenMessage<ListTransfersResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 31);
+  messageDesc(file_bankd_pb_ledger, 44);
 
 /**
  * A recorded transfer, or another row of the history if the request asked for its kind. It never changes.
@@ -1516,6 +2216,8 @@ export const ListTransfersResponseSchema: GenMessage<ListTransfersResponse> = /*
  */
 export type Transfer = Message<"bank.v1.Transfer"> & {
   /**
+   * empty in a row of the kind "expire"
+   *
    * @generated from field: string client_tx_id = 1;
    */
   clientTxId: string;
@@ -1659,7 +2361,7 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   legs: number;
 
   /**
-   * with up_to: the most that it was to move, minor units
+   * with up_to: the most that it was to move. In a hold or a release: the amount that it named
    *
    * @generated from field: int64 asked = 22;
    */
@@ -1692,7 +2394,8 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   /**
    * Empty for a transfer. Otherwise "open", "update", "check", "currency", "transaction" (the row before its legs), or "empty" (a
    * transfer with up_to that found nothing to move). These rows move no money. `source` is the account of a leg that has only one,
-   * and the fields below are those of the leg, as it was sent.
+   * and the fields below are those of the leg, as it was sent. From cluster version 8 on there are also "hold", "release" and "expire",
+   * which move no money either, and "capture", which does. Version 9 adds "close_period".
    *
    * @generated from field: string kind = 27;
    */
@@ -1747,6 +2450,70 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
    * @generated from field: bool is_default = 37;
    */
   isDefault: boolean;
+
+  /**
+   * The fields from here on need cluster version 8.
+   *
+   * in a capture, a release or an expiry: the id of the hold
+   *
+   * @generated from field: string hold = 38;
+   */
+  hold: string;
+
+  /**
+   * in these and in a hold, if it took effect: what the hold has reserved after this row; 0: it is not open
+   *
+   * @generated from field: optional int64 held = 39;
+   */
+  held?: bigint;
+
+  /**
+   * what this row gave back to the source: a release, an expiry, or a final capture of less than was held
+   *
+   * @generated from field: int64 released = 40;
+   */
+  released: bigint;
+
+  /**
+   * these five as in the legs
+   *
+   * @generated from field: bool rest = 41;
+   */
+  rest: boolean;
+
+  /**
+   * @generated from field: bool keep_open = 42;
+   */
+  keepOpen: boolean;
+
+  /**
+   * @generated from field: optional uint64 expires_in_ms = 43;
+   */
+  expiresInMs?: bigint;
+
+  /**
+   * @generated from field: bool never_expires = 44;
+   */
+  neverExpires: boolean;
+
+  /**
+   * @generated from field: bank.v1.VelocityLimits velocity = 45;
+   */
+  velocity?: VelocityLimits;
+
+  /**
+   * as in TransferResponse
+   *
+   * @generated from field: bank.v1.VelocityUse exceeded = 46;
+   */
+  exceeded?: VelocityUse;
+
+  /**
+   * as in ClosePeriodLeg; it needs cluster version 9
+   *
+   * @generated from field: string last_day = 47;
+   */
+  lastDay: string;
 };
 
 /**
@@ -1754,7 +2521,7 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
  * Use `create(TransferSchema)` to create a new message.
  */
 export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 32);
+  messageDesc(file_bankd_pb_ledger, 45);
 
 /**
  * A position is a log index and a place in that entry, as text: "4182_3" is behind the third change of entry 4182. "4182" is behind all of
@@ -1815,7 +2582,7 @@ export type ListChangesRequest = Message<"bank.v1.ListChangesRequest"> & {
   afterSuffix: string;
 
   /**
-   * besides opened accounts, rows of one of these kinds (see Transfer); none: only transfers
+   * besides opened accounts, rows of one of these kinds (see Transfer); none: transfers and captures
    *
    * @generated from field: repeated string kinds = 8;
    */
@@ -1827,7 +2594,7 @@ export type ListChangesRequest = Message<"bank.v1.ListChangesRequest"> & {
  * Use `create(ListChangesRequestSchema)` to create a new message.
  */
 export const ListChangesRequestSchema: GenMessage<ListChangesRequest> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 33);
+  messageDesc(file_bankd_pb_ledger, 46);
 
 /**
  * @generated from message bank.v1.ListChangesResponse
@@ -1872,7 +2639,7 @@ export type ListChangesResponse = Message<"bank.v1.ListChangesResponse"> & {
  * Use `create(ListChangesResponseSchema)` to create a new message.
  */
 export const ListChangesResponseSchema: GenMessage<ListChangesResponse> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 34);
+  messageDesc(file_bankd_pb_ledger, 47);
 
 /**
  * Changes have the order of the log. Within an entry, the accounts that it opened come first.
@@ -1912,7 +2679,7 @@ export type Change = Message<"bank.v1.Change"> & {
  * Use `create(ChangeSchema)` to create a new message.
  */
 export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
-  messageDesc(file_bankd_pb_ledger, 35);
+  messageDesc(file_bankd_pb_ledger, 48);
 
 /**
  * @generated from service bank.v1.LedgerService
@@ -2030,6 +2797,36 @@ export const LedgerService: GenService<{
     methodKind: "unary";
     input: typeof DryRunRequestSchema;
     output: typeof DryRunResponseSchema;
+  },
+  /**
+   * One hold, open or ended, with its rows. NOT_FOUND means: no leg of the kind "hold" has this id as of now.
+   *
+   * @generated from rpc bank.v1.LedgerService.GetHold
+   */
+  getHold: {
+    methodKind: "unary";
+    input: typeof GetHoldRequestSchema;
+    output: typeof GetHoldResponseSchema;
+  },
+  /**
+   * The holds that have not ended, in byte order of their ids, by page.
+   *
+   * @generated from rpc bank.v1.LedgerService.ListHolds
+   */
+  listHolds: {
+    methodKind: "unary";
+    input: typeof ListHoldsRequestSchema;
+    output: typeof ListHoldsResponseSchema;
+  },
+  /**
+   * The periods that legs of the kind "close_period" have closed.
+   *
+   * @generated from rpc bank.v1.LedgerService.ListClosedPeriods
+   */
+  listClosedPeriods: {
+    methodKind: "unary";
+    input: typeof ListClosedPeriodsRequestSchema;
+    output: typeof ListClosedPeriodsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_bankd_pb_ledger, 0);

@@ -1,0 +1,88 @@
+/** The balances of a past moment, and their sums. Settings and holds of then are not known, so these results have none. */
+
+import { create } from '@bufbuild/protobuf';
+import * as check from './arguments.js';
+import type { Caller } from './calls.js';
+import { READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
+import { BankError, unreadable } from './errors.js';
+import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
+import { inCurrency, toCurrency, toDate, type Account, type Currency } from './results.js';
+
+/** It needs `at` or `atIndex`. With both, the earlier moment counts. */
+export interface PastConditions extends Omit<SumConditions, 'system'> {
+  /** Right before this time. */
+  at?: Date;
+  /** Right after this place in the log. */
+  atIndex?: bigint;
+}
+
+export type PastAccount = Pick<Account, 'account' | 'balance' | 'initialBalance' | 'createdIndex' | 'createdAt' | 'currency' | 'exponent'>;
+
+/** The sum of the balances of so many accounts of one currency. */
+export interface PastSum {
+  readonly currency: Currency;
+  readonly balance: bigint;
+  readonly accounts: number;
+  /** The sum of the balances above 0. */
+  readonly positive: bigint;
+}
+
+export interface PastSums {
+  /** Each is 0, unless `prefix` or `labels` have selected the accounts. */
+  readonly sums: readonly PastSum[];
+  /** The last place in the log that counts. */
+  readonly index: bigint;
+  /** `at` has not come yet: the balances are the present ones, and may still change. */
+  readonly provisional: boolean;
+}
+
+export interface TrialBalance extends PastSums {
+  /** Those that were open then, with `@opening`, in the order of their ids. */
+  readonly accounts: readonly PastAccount[];
+}
+
+const PAST_FIELDS: check.Fields<PastConditions> = { ...READ_FIELDS, prefix: false, labels: false, at: false, atIndex: false };
+const PAGE_SIZE = 1000;
+
+export async function sumBalancesAt(caller: Caller, conditions: PastConditions): Promise<PastSums> {
+  const { fields, limits } = toRequest(conditions);
+  const found = await caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits);
+  if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld();
+  const sums = found.sums.map(({ currency, balance, accounts, positive }) => {
+    if (currency === undefined) throw unreadable('currency');
+    return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts), positive: BigInt(positive) };
+  });
+  if (fields.atNs === 0n && found.index !== fields.atIndex) throw tooOld();
+  return { sums, index: found.index, provisional: found.provisional };
+}
+
+/** The sums come first, and their index fixes the moment for all pages. */
+export async function trialBalance(caller: Caller, conditions: PastConditions): Promise<TrialBalance> {
+  const { fields, limits } = toRequest(conditions);
+  const sums = await sumBalancesAt(caller, conditions);
+  const accounts: PastAccount[] = [];
+  for (let after = '', more = true; more; ) {
+    const request = create(ListAccountsRequestSchema, { ...fields, atIndex: sums.index, after, limit: PAGE_SIZE });
+    const page = await caller.call(LedgerService.method.listAccounts, request, limits);
+    if (page.atNs !== fields.atNs || page.index !== sums.index) throw tooOld();
+    for (const one of page.accounts) {
+      const { balance, initialBalance, createdIndex } = one;
+      accounts.push({ account: one.account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(one.createdNs), ...inCurrency(one) });
+    }
+    [after, more] = [page.nextAfter, page.more];
+  }
+  return { accounts, ...sums };
+}
+
+function toRequest(conditions: PastConditions) {
+  const { at, atIndex, read, timeoutMs, signal } = check.withFields('conditions', conditions, PAST_FIELDS);
+  if (at === undefined && !atIndex) throw new TypeError('conditions must have a time as at, or a place in the log from 1n on as atIndex');
+  const atNs = at === undefined ? 0n : check.timeNs('at', at) || 1n; // 0 would mean that there is no time
+  const moment = { atNs, atIndex: check.logIndex('atIndex', atIndex ?? 0n) };
+  return { fields: { ...toSelection({ ...conditions, system: true }), ...moment, read: check.readOptions(read) }, limits: { timeoutMs, signal } };
+}
+
+function tooOld(): BankError {
+  const message = 'the node runs an older program, which has ignored the moment: upgrade the nodes and the gateways';
+  return new BankError({ code: 'FAILED_PRECONDITION', reason: 'PROGRAM_TOO_OLD', message, retryable: false, metadata: {} });
+}

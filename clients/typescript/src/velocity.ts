@@ -1,0 +1,67 @@
+/** Velocity limits: how they are checked and sent, and how their use is read. */
+
+import * as check from './arguments.js';
+import { unreadable } from './errors.js';
+import type { VelocityLimit, VelocityUse } from './pb/bankd/pb/bank_pb.js';
+
+const LIMITS_MAX = 4;
+
+/** How much may leave or reach an account in each calendar period. It needs an `amount`, a `count`, or both. */
+export interface Limit {
+  readonly direction: 'out' | 'in';
+  /** A week begins on Monday. */
+  readonly period: 'day' | 'week' | 'month';
+  /** In minor units. */
+  readonly amount?: bigint;
+  /** Of transfers and holds. */
+  readonly count?: bigint;
+  /** A period begins at midnight, so many minutes ahead of UTC: -720 to 840, and 0 without it. */
+  readonly utcOffsetMinutes?: number;
+}
+
+/** How much of a limit is used in the period that ends at `resetsAt`. From then on nothing of it is used. */
+export interface LimitUse {
+  readonly limit: Limit;
+  readonly amount: bigint;
+  readonly count: bigint;
+  readonly resetsAt: Date;
+}
+
+const FIELDS: check.Fields<Limit> = { direction: true, period: true, amount: false, count: false, utcOffsetMinutes: false };
+
+/** Returns a checked copy, in the order in which the ledger records them. */
+export function checkLimits(name: string, value: unknown): Limit[] {
+  if (!Array.isArray(value)) throw new TypeError(`${name} must be an array such as [{ direction: 'out', period: 'day', amount: 100_00n }], not ${check.shown(value)}`);
+  if (value.length > LIMITS_MAX) throw new RangeError(`an account has at most ${LIMITS_MAX} velocity limits, not ${value.length}`);
+  const key = ({ direction, period }: Limit) => `${direction} ${period}`;
+  const limits = Array.from(value, checkLimit).sort((one, other) => (key(one) < key(other) ? -1 : 1));
+  if (new Set(limits.map(key)).size < limits.length) throw new RangeError('two limits have the same direction and period (one can have an amount and a count)');
+  return limits;
+}
+
+function checkLimit(limit: Limit): Limit {
+  const { direction, period, amount, count, utcOffsetMinutes = 0 } = check.withFields('a limit', limit, FIELDS);
+  if (amount === undefined && count === undefined) throw new TypeError('a limit needs an amount, a count or both (to remove all limits, pass velocity: [])');
+  if (count !== undefined && typeof count !== 'bigint') throw new TypeError(`the count of a limit must be a bigint, such as 20n, not ${check.shown(count)}`);
+  return {
+    direction: check.oneOf(['out', 'in'] as const)('the direction of a limit', direction),
+    period: check.oneOf(['day', 'week', 'month'] as const)('the period of a limit', period),
+    ...(amount !== undefined && { amount: figure('the amount of a limit', amount) }),
+    ...(count !== undefined && { count: figure('the count of a limit', count) }),
+    utcOffsetMinutes: check.whole('utcOffsetMinutes', utcOffsetMinutes, -720, 840),
+  };
+}
+
+function figure(name: string, value: bigint): bigint {
+  if (check.money(name, value) < 0n) throw new RangeError(`${name} must be 0 or more, not ${value}`);
+  return value;
+}
+
+export function toLimit({ direction, period, amount, count, utcOffsetMinutes }: VelocityLimit): Limit {
+  return { direction, period, ...(amount !== undefined && { amount }), ...(count !== undefined && { count }), utcOffsetMinutes } as Limit;
+}
+
+export function toUse({ limit, amount, count, resetsNs }: VelocityUse): LimitUse {
+  if (limit === undefined) throw unreadable('limit');
+  return { limit: toLimit(limit), amount, count, resetsAt: new Date(Number(resetsNs / 1_000_000n)) };
+}

@@ -1,0 +1,107 @@
+// Started by tests/gateway/test_typescript.py: BANK_GATEWAY is the address of a new bank. The tests share it, and run in order.
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { BankClient, HoldExceededError, HoldNotFoundError, HoldNotOpenError, legs, NEVER, VelocityExceededError, type Leg, type Limit } from 'bank-cluster';
+
+const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
+const pair = { from: 'ann', to: 'shop' };
+const figures = async (account: string) => {
+  const { balance, held, incoming, available } = await bank.getBalance(account);
+  return [balance, held, incoming, available];
+};
+
+before(async () => {
+  await bank.createAccount('ann', { initialBalance: 1000n });
+  await bank.submit({ legs: [legs.open('shop'), legs.open('fees')] });
+});
+after(() => bank.close());
+
+test('a card payment is held, captured with its fee, and refunded', async () => {
+  const { repeated, ...hold } = await bank.hold({ ...pair, amount: 300n, expiresInMs: 3_599_999.5, txId: 'card' });
+  const { rows: _rows, ageMs: _age, ...read } = (await bank.getHold('card'))!;
+  assert.deepEqual([repeated, hold.expiresAt!.getTime() - hold.createdAt.getTime(), hold], [false, 3_600_000, { ...read, index: hold.index }]);
+  assert.deepEqual([await figures('ann'), await figures('shop')], [[1000n, 300n, 0n, 700n], [0n, 0n, 300n, 0n]]);
+  assert.deepEqual((await bank.sumBalances()).sums.map(({ held, incoming }) => [held, incoming]), [[300n, 300n]]);
+  await assert.rejects(bank.capture(hold, { amount: 301n }), (error) => error instanceof HoldExceededError && error.held === 300n);
+  await bank.submit({ txId: 'paid', legs: [legs.capture(hold, { amount: 200n }), legs.transfer({ from: 'shop', to: 'fees', amount: 6n })] });
+  const { state, captured, released, rows } = (await bank.getHold('card'))!;
+  assert.deepEqual([state, captured, released, rows.map(({ txId }) => txId)], ['captured', 200n, 100n, ['card', 'paid#1']]);
+  const capture = (await bank.getTransferStatus('paid#1'))!;
+  assert.deepEqual([capture.kind, capture.hold, capture.held, capture.released], ['capture', 'card', 0n, 100n]);
+  await assert.rejects(bank.release(hold), HoldNotOpenError);
+  assert.deepEqual((await bank.reverseTransaction('paid')).legs.map(({ reverses }) => reverses), ['paid#2', 'paid#1']);
+  assert.deepEqual(await figures('ann'), [1000n, 0n, 0n, 1000n]);
+});
+
+test('the answer to a write is what is read later, where it says something', async () => {
+  const hold = { id: 'parts#1', ...pair };
+  const velocity: Limit[] = [{ direction: 'out', period: 'week', count: 0n }, { direction: 'in', period: 'day', amount: 5n, utcOffsetMinutes: -60 }];
+  const steps: Leg[] = [
+    legs.hold({ ...pair, amount: 5000n, upTo: true, expiresInMs: NEVER }), legs.hold({ ...pair, amount: 1n, upTo: true }),
+    legs.capture(hold, { amount: 1n, final: false }), legs.release(hold, { amount: 2n }), legs.release(hold),
+    legs.hold({ ...pair, amount: 9n }), legs.capture({ ...hold, id: 'parts#6' }), legs.open('other', { velocity }), legs.update('other', { velocity: [] }),
+  ];
+  const done = await bank.submit({ txId: 'parts', legs: steps });
+  const read = (await bank.getTransaction('parts'))!;
+  assert.deepEqual(done.legs.map((leg, at) => ({ ...leg, reversed: 0n, held: leg.held ?? read.legs[at]!.held })), read.legs);
+  assert.deepEqual(done.legs.slice(0, 7).map(({ held }) => held), [1000n, 0n, undefined, undefined, 0n, 9n, 0n]);
+});
+
+test('a retry of a capture by id gets its first answer after the hold has ended', async () => {
+  await bank.hold({ ...pair, amount: 10n, txId: 'retried' });
+  for (const repeated of [false, true]) {
+    const done = await bank.capture('retried', { txId: 'all' });
+    assert.deepEqual([done.amount, done.repeated], [10n, repeated]);
+  }
+  await assert.rejects(bank.capture('unknown'), HoldNotFoundError);
+  assert.equal(await bank.getHold('unknown'), null);
+});
+
+test('open holds are listed over several pages, and an expiry can be watched', async () => {
+  await bank.createAccount('rich', { initialBalance: 5000n });
+  await bank.submitMany(Array.from({ length: 1001 }, () => ({ legs: [legs.hold({ from: 'rich', to: 'fees', amount: 1n })] })));
+  const ids = new Set<string>();
+  for await (const { id } of bank.listHolds({ account: 'rich' })) ids.add(id);
+  assert.deepEqual([ids.size, (await bank.getHoldsPage({ account: 'ann' })).holds], [1001, []]);
+  const { index } = await bank.hold({ ...pair, amount: 7n, expiresInMs: 1, txId: 'brief' });
+  for await (const { transfer } of bank.watch({ after: String(index), kinds: ['expire'] })) {
+    assert.deepEqual([transfer!.txId, transfer!.hold, transfer!.released], ['', 'brief', 7n]);
+    break;
+  }
+});
+
+test('a refusal by a limit names the account, the limit, its use and its end', async () => {
+  const limit: Limit = { direction: 'in', period: 'month', amount: 50n, count: 3n, utcOffsetMinutes: 60 };
+  await bank.createAccount('teen', { velocity: [limit] });
+  const more = { from: 'ann', to: 'teen', amount: 30n };
+  await bank.transfer(more);
+  const [use] = (await bank.getAccount('teen')).velocity;
+  assert.deepEqual([use!.limit, use!.amount, use!.count], [limit, 30n, 1n]);
+  const caught = (error: unknown) => error;
+  for (const error of [await bank.transfer(more).catch(caught), (await bank.transferMany([more]))[0]!.error, await bank.hold(more).catch(caught)]) {
+    assert.ok(error instanceof VelocityExceededError);
+    assert.deepEqual([error.account, error.exceeded], ['teen', use]);
+    assert.match(error.message, /^teen had used 30 of its incoming limit of 50 a month, 30 needed \(minor units\); the limit starts again at .*T23:00:00Z$/);
+  }
+});
+
+test('a mistake is never taken for the rest, for never, or for no limit', async () => {
+  const hold = { id: 'h', ...pair };
+  const limited = (limit: object) => () => legs.update('ann', { velocity: [{ direction: 'out', period: 'day', ...limit }] });
+  const mistakes: [() => unknown, RegExp][] = [
+    [() => legs.capture(hold, { amount: undefined as never }), /amount must be a bigint/],
+    [() => legs.capture(hold, { final: false }), /needs an amount/],
+    [() => legs.capture(hold, { to: 'other' } as never), /takes "to" from its hold/],
+    [() => legs.release('h' as never), /not only its id/],
+    [() => legs.hold({ ...pair, amount: 1n, expiresInMs: null as never }), /number of milliseconds or NEVER/],
+    ...[0, NaN, Infinity].map((expiresInMs): [() => unknown, RegExp] => [() => legs.hold({ ...pair, amount: 1n, expiresInMs }), /more than 0/]),
+    [limited({}), /needs an amount, a count or both/],
+    [limited({ amount: undefined, count: 1n }), /amount is undefined/],
+    [limited({ count: 20 }), /such as 20n/],
+    [limited({ amount: -1n }), /0 or more/],
+    [limited({ period: 'daily', count: 1n }), /one of day, week, month/],
+  ];
+  for (const [mistake, message] of mistakes) assert.throws(mistake, message);
+  await assert.rejects(bank.capture(hold, { amount: 0n }), { reason: 'AMOUNT_NOT_POSITIVE' });
+  await assert.rejects(bank.release(hold, { txId: undefined as never }), /txId is undefined/);
+});
