@@ -20,9 +20,16 @@ ROOT = HERE.parents[1]
 TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
 # The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
-# "transactions": of those whose clients send transactions), of whole programs, or of gossip clusters.
-LEVELS = {"1": 1, "long": "long", "upgrade": "upgrade", "transactions": "transactions", "2": 2, "mesh": "mesh"}
-LEVEL_OF_FILE = {"versions": "upgrade", "transactions": "transactions", "whole_programs": 2, "gossip": "mesh"}
+# "transactions", "holds" and "periods": of those whose clients use these), of whole programs, or of gossip clusters.
+LEVELS = {str(level): level for level in (1, "long", "upgrade", "transactions", "holds", "periods", 2, "mesh")}
+LEVEL_OF_FILE = {
+    "versions": "upgrade",
+    "transactions": "transactions",
+    "holds": "holds",
+    "periods": "periods",
+    "whole_programs": 2,
+    "gossip": "mesh",
+}
 
 
 @attrs.frozen
@@ -108,6 +115,8 @@ BUGS = {
         "snapshots",
         "versions",
         "transactions",
+        "holds",
+        "periods",
         "whole_programs",
         "gossip",
     )

@@ -8,7 +8,7 @@ from functools import partial
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed
 from bankd.simulator.world import cluster
-from bankd.simulator.world.draw import transactions
+from bankd.simulator.world.draw import holds, periods, transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.gossip import cluster as gossip_cluster
 from bankd.simulator.world.gossip import draw_plan as draw_gossip_plan
@@ -38,11 +38,11 @@ def run_upgrade(seed):
     return _finding(seed, cluster.run(plan, judges=Judges(plan)).violation) if plan.is_upgraded else None
 
 
-def run_transactions(seed):
-    """The seeds from `transactions.FIRST_SEED` on whose clients send transactions."""
-    if not transactions.has_transactions(transactions.FIRST_SEED + seed):
+def run_feature(first_seed, has_feature, seed):
+    """The seeds from `first_seed` on whose clients use a feature, such as holds."""
+    if not has_feature(first_seed + seed):
         return None
-    plan = CLUSTERS.draw(Seed(transactions.FIRST_SEED + seed, seconds=SHORT_S))
+    plan = CLUSTERS.draw(Seed(first_seed + seed, seconds=SHORT_S))
     return _finding(seed, cluster.run(plan, judges=Judges(plan)).violation)
 
 
@@ -74,7 +74,9 @@ RUN = {
     1: run_replicas,
     "long": partial(run_replicas, seconds=LONG_S),
     "upgrade": run_upgrade,
-    "transactions": run_transactions,
+    "transactions": partial(run_feature, transactions.FIRST_SEED, transactions.has_transactions),
+    "holds": partial(run_feature, holds.FIRST_SEED, holds.has_holds),
+    "periods": partial(run_feature, periods.FIRST_SEED, periods.has_periods),
     2: run_whole,
     "mesh": run_gossip,
 }

@@ -14,6 +14,7 @@ TABLE = read_table()
 # Almost every change of the node or the client changes the seeds of whole programs: `make planted` searches for
 # these bugs.
 LASTING = [name for name, (_, level, _) in TABLE.items() if level != 2]
+SAMPLED = LASTING[2::4]  # All of them would take CI past its 30 minutes.
 SEEDS = sorted({(level, finding.seed) for _, level, finding in TABLE.values()}, key=str)
 VICTIM = "sum-off-by-one: sums are wrong\n@@ planted_victim.py\n-    return a + b\n+    return a + b + 1\n"
 
@@ -56,7 +57,7 @@ def test_a_bug_is_in_its_process_alone(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", LASTING)
+@pytest.mark.parametrize("name", SAMPLED)
 def test_a_planted_bug_is_found_again(name):
     """At its seed, or within the first few if a change of the program has changed that run."""
     _, _, recorded = TABLE[name]

@@ -29,8 +29,8 @@ steps, from cheap to thorough:
 Money is what makes this fast. A register only says who wrote last. A balance is a sum, and few sets of writes add up
 to it.
 
-That holds for plain transfers only. In both checkers, the parts of a history that have transactions take the steps in
-`legs/`.
+That holds for plain transfers only. In both checkers, the parts of a history that have transactions or holds take
+the steps in `legs/`.
 
 No rule of the bank is shared with `bankd.core.ledger`, which the checkers would otherwise repeat the mistakes of. The
 two checkers have their own rules as well. Only answers without a log index (`effects.py`, `readings.py`) and

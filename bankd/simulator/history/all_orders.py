@@ -26,6 +26,7 @@ import attrs
 from bankd.simulator.history.bank import Answer, Bank
 from bankd.simulator.history.calls import Call, Part, agrees
 from bankd.simulator.history.legs.bank import FullBank
+from bankd.simulator.history.real_time import NEVER
 
 
 @attrs.frozen
@@ -44,7 +45,7 @@ class State:
 
 
 class WorkExhausted(Exception):
-    """Raised by `AllOrders`, caught by its users."""
+    """`AllOrders` cannot say whether there is an order: its work is used up, or a time that matters is not known."""
 
 
 @attrs.define(eq=False)
@@ -61,6 +62,18 @@ class AllOrders:
 
     def has_right_order(self) -> bool:
         """Whether some way leads past every return. Raises WorkExhausted."""
+        if self._passes_all():
+            return True
+        bank = self.last.bank
+        if isinstance(bank, FullBank) and bank.doubt.from_ns <= min(self._latest_ns(), NEVER - 1):
+            raise WorkExhausted
+        return False
+
+    def _latest_ns(self) -> int:
+        """The latest time that the log can have had at the return that was never passed."""
+        return self.part.times.latest_at_return(self.part.returns[self.farthest].return_ns or 0)
+
+    def _passes_all(self) -> bool:
         returns = self.part.returns
         if not returns:
             return True
@@ -137,7 +150,7 @@ class AllOrders:
         self.work_left -= 1
         if self.work_left < 0:
             raise WorkExhausted
-        answer, bank = state.bank.answer(call.operation)
+        answer, bank = call.put_to(state.bank)
         if call.result is None:
             if not call.changes_something(answer):
                 return None
@@ -145,7 +158,8 @@ class AllOrders:
         if not agrees(call.operation, call.result, answer):
             return None
         for read in call.together:
-            if read.result is None or not agrees(read.operation, read.result, bank.answer(read.operation)[0]):
+            answer, bank = read.put_to(bank)
+            if read.result is None or not agrees(read.operation, read.result, answer):
                 return None
         return State(bank, state.ordered | {call.number}, state.guessed)
 

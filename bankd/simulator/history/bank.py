@@ -9,7 +9,7 @@ from typing import ClassVar, Final
 
 import attrs
 
-from bankd.simulator.history.records import Balance, Move, Open, Operation, OutcomeOf, Transact
+from bankd.simulator.history.records import Balance, BalanceFound, Move, Open, Operation, OutcomeOf, Transact
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -39,7 +39,7 @@ class Fact:
 
 # A write is answered with one fact a row, a status of ROW_ID_CONFLICT telling that the recorded one has other fields
 # (those are in `asked`); a read of a balance with it, or None; a read of an outcome with the fact, or None.
-Answer = tuple[Fact, ...] | Fact | int | None
+Answer = tuple[Fact, ...] | Fact | BalanceFound | None
 
 
 @attrs.frozen(eq=False)
@@ -54,7 +54,7 @@ class Bank:
         """The answer, and the bank after it: this one if the command changed nothing."""
         match operation:
             case Balance(account, _):
-                return self.balance(account), self
+                return None if (balance := self.balance(account)) is None else BalanceFound(balance), self
             case OutcomeOf(tx_id, _):
                 return self._fact(("transfer", tx_id)), self
         assert not isinstance(operation, Transact), "a part with a transaction has the bank of `legs`"

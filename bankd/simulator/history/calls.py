@@ -1,7 +1,8 @@
 """The calls that the search puts in order, in parts that have nothing to do with each other.
 
-Calls belong to one part if they share an account, an id or the code of a currency. `@opening` pays every opening. It
-connects them only where that can be seen: if its balance is read, or if the openings could bring it to its limit.
+Calls belong to one part if they share an account, an id or the code of a currency. So do all that close a period or
+have a value date. `@opening` pays every opening. It connects them only where that can be seen: if its balance is read,
+or if the openings could bring it to its limit.
 """
 
 from collections import Counter, defaultdict
@@ -12,7 +13,9 @@ from typing import Any, Final
 import attrs
 
 from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Answer, Bank, Fact
-from bankd.simulator.history.legs.bank import FullBank, Outcome, ids_of, transactions_of
+from bankd.simulator.history.legs.bank import FullBank, Outcome
+from bankd.simulator.history.legs.times import Times
+from bankd.simulator.history.real_time import NEVER
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
@@ -30,6 +33,8 @@ from bankd.simulator.history.records import (
     Result,
     Transact,
     Transacted,
+    ids_of,
+    transactions_of,
 )
 from bankd.types import (
     BALANCE_MAX,
@@ -43,7 +48,7 @@ from bankd.types import (
     TransferStatus,
 )
 
-Name = tuple[str, str]  # ("account", ...), ("transfer", ...), ("request", ...), ("currency", ...)
+Name = tuple[str, str]  # ("account", ...), ("transfer", ...), ("request", ...), ("currency", ...), ("period", "")
 
 _IDS: Final = ("transfer", "request")
 _TRANSFER_FIELDS: Final = ("from", "to", "amount")
@@ -69,6 +74,12 @@ class Call:
     def rows(self) -> int:
         return len(self.operation.tx_ids) if isinstance(self.operation, Move) else 1
 
+    def put_to(self, bank: Bank | FullBank, latest_ns: int = NEVER) -> tuple[Answer, Bank | FullBank]:
+        """The bank's answer, and the bank after it. Holds may expire before a read, up to this time of the log."""
+        if isinstance(bank, FullBank) and isinstance(self.operation, Balance) and isinstance(self.result, BalanceFound):
+            bank = bank.waited_for(self.operation.account, self.result, latest_ns)
+        return bank.answer(self.operation)
+
     def changes_something(self, answer: Answer) -> bool:
         """Whether any answer could differ if a write of unknown outcome has this effect."""
         assert isinstance(answer, tuple)
@@ -80,14 +91,15 @@ class Part:
     """Connected calls in the order of time. `returns`: the calls that returned, by return."""
 
     calls: list[Call]
+    times: Times  # of the whole history
 
     @cached_property
     def is_plain(self) -> bool:
-        return all(is_plain(call.operation) for call in self.calls)
+        return all(map(is_plain, self.calls))
 
     def bank(self) -> Bank | FullBank:
         """An empty bank that knows the rules which these calls need."""
-        return Bank() if self.is_plain else FullBank()
+        return Bank() if self.is_plain else FullBank(self.times)
 
     @cached_property
     def returns(self) -> list[Call]:
@@ -125,8 +137,11 @@ class Part:
         return windows
 
 
-def is_plain(operation: Operation) -> bool:
+def is_plain(call: Call | Record) -> bool:
     """Whether only balances decide it, as long as all other calls of its part are plain, too."""
+    operation, result = call.operation, call.result
+    if type(result) is BalanceFound:
+        return not (result.held or result.incoming)
     if type(operation) is Move:
         return not (operation.currencies or operation.reverses)
     return type(operation) is not Transact
@@ -138,13 +153,14 @@ def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[lis
     With `all_reads`, the reads of older states are in the parts.
     """
     calls = [call for number, record in enumerate(records) if (call := _call(number, record, all_reads)) is not None]
-    if not all(is_plain(call.operation) for call in calls):
+    if not all(map(is_plain, calls)):
         calls = _with_codes_of_their_ids(calls)
     if not _opening_shows(calls):
         shared = frozenset({("account", str(OPENING_ACCOUNT))})
         calls = [attrs.evolve(call, names=call.names - shared) for call in calls]
     calls = sorted(_asked_again(calls), key=lambda call: (call.call_ns, call.number))
-    parts = [Part([calls[place] for place in part]) for part in connected([call.names for call in calls])]
+    times = Times.of(records)
+    parts = [Part([calls[place] for place in part], times) for part in connected([call.names for call in calls])]
     return parts, len(records) - len(calls)
 
 
@@ -205,6 +221,8 @@ def _names(operation: Operation) -> Iterable[Name]:
                 yield from (name for name in named if name[1])
                 if leg.kind is LegKind.CURRENCY:
                     yield "currency", ""  # the default currency gets one code only, and there is a limit for all
+                if leg.kind is LegKind.CLOSE_PERIOD or leg.value_date:
+                    yield "period", ""
         case Balance(account, _):
             yield "account", account
         case OutcomeOf(tx_id, _):
@@ -277,8 +295,8 @@ def agrees(operation: Operation, result: Result, answer: Answer) -> bool:
                 return answer[0].status == ROW_ID_CONFLICT
             asked = (OPENING_ACCOUNT, operation.account, operation.balance)
             return _conflicts(answer[0], asked, differs, _OPENING_FIELDS)
-        case BalanceFound(balance=balance):
-            return answer == balance
+        case BalanceFound():
+            return answer == result
         case OutcomeFound():
             answered = Fact((result.source, result.target, result.amount), result.status, result.available)
             return isinstance(answer, Fact) and _fact_agrees(answer, answered, result.reason)

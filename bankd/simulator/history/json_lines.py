@@ -21,6 +21,7 @@ from bankd.simulator.history.records import (
     BalanceFound,
     Conflict,
     Leg,
+    Limit,
     Move,
     Moved,
     NotFound,
@@ -40,6 +41,7 @@ from bankd.types import (
     LINEARIZABLE,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
+    TIME_NS_MAX,
     AtLeast,
     Bounded,
     Lease,
@@ -176,9 +178,9 @@ def _written(item: object) -> object:
             return list(item)
         case dict():
             return {key: _written(value) for key, value in item.items()}
-        case Leg():
+        case Leg() | Limit():
             return _fields_of(item)
-        case (Leg(), *_):
+        case (Leg() | Limit(), *_):
             return list(map(_written, item))
     return item
 
@@ -196,6 +198,8 @@ def record_of(line: str | bytes) -> Record:
     record: Record = _made(Record, fields, "")
     if (record.result is None) != (record.return_ns is None):
         raise FieldWrong("return_ns and result belong together: an unknown outcome has neither")
+    if record.times and record.result is None:
+        raise FieldWrong("times come from an answer: an unknown outcome has none")
     if record.return_ns is not None and record.return_ns < record.call_ns:
         raise FieldWrong("return_ns lies before call_ns")
     return record
@@ -221,7 +225,7 @@ def _check_legs(legs: tuple[Leg, ...]) -> None:
     if not 1 <= len(legs) <= LEGS_MAX:
         raise FieldWrong(f"operation.legs must have 1 to {LEGS_MAX:,} legs")
     for number, leg in enumerate(legs):
-        if leg.kind in (LegKind.TRANSACTION, LegKind.EMPTY):
+        if leg.kind in (LegKind.TRANSACTION, LegKind.EMPTY, LegKind.EXPIRE):
             raise FieldWrong(f"operation.legs[{number}].kind is '{leg.kind}', which only a recorded row can have")
 
 
@@ -257,7 +261,7 @@ def _result(fields: dict[str, Any], operation: Operation) -> Result:
 
 
 def _check_amounts(result: Transacted, legs: tuple[Leg, ...]) -> None:
-    is_needed = result.reason is Reason.OK and any(leg.up_to for leg in legs)
+    is_needed = result.reason is Reason.OK and any(leg.up_to or leg.rest for leg in legs)
     if (is_needed or result.amounts) and len(result.amounts) != len(legs):
         raise FieldWrong(f"result.amounts has {len(result.amounts)} amounts, and not one for each of {len(legs)} legs")
 
@@ -307,9 +311,9 @@ def _reader(type_: Any) -> Read:
     if origin is tuple:
         return partial(_column, _reader(args[0]))
     if origin is Mapping:
-        return _labels if args[0] is str else partial(_by_row, _reader(args[1]))
-    if type_ is Leg:
-        return lambda value, where: _made(Leg, _typed(dict, value, where), f"{where}.")
+        return _labels if args[0] is str else _times if args[0] is LogIndex else partial(_by_row, _reader(args[1]))
+    if type_ in (Leg, Limit):
+        return lambda value, where: _made(type_, _typed(dict, value, where), f"{where}.")
     if isinstance(type_, type) and issubclass(type_, Enum):
         return partial(_member, {one.value if isinstance(one, StrEnum) else one.name: one for one in type_})
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
@@ -346,6 +350,15 @@ def _member(members: Mapping[str, Enum], value: object, where: str) -> Enum:
 
 def _labels(value: object, where: str) -> dict[str, str]:
     return {key: _typed(str, text, f"{where}.{key}") for key, text in _typed(dict, value, where).items()}
+
+
+def _times(value: object, where: str) -> dict[int, int]:
+    for key, time_ns in _typed(dict, value, where).items():
+        if not re.fullmatch(r"0|[1-9][0-9]{0,19}", key):
+            raise FieldWrong(f"{where} names {key!r}, which is no log index")
+        if not 0 <= _typed(int, time_ns, f"{where}.{key}") <= TIME_NS_MAX:
+            raise FieldWrong(f"{where}.{key} must be nanoseconds since 1970, from 0 to 2**64 - 1")
+    return {int(key): time_ns for key, time_ns in _typed(dict, value, where).items()}
 
 
 def _statuses(value: object, where: str) -> bytes:

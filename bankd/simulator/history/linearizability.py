@@ -10,8 +10,9 @@ There are three steps:
    transactions, the proposal follows the log indexes (`legs.log_order`).
 3. `all_orders` with all the work that is left.
 
-Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. Reads that need not be
-linearizable (stale, bounded, at least) are skipped and counted.
+Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. That is also the verdict
+where an expiry depends on a time that no answer gives. Reads that need not be linearizable (stale, bounded, at least)
+are skipped and counted.
 """
 
 from collections.abc import Sequence

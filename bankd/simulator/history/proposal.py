@@ -56,7 +56,7 @@ def gives_the_answers(order: Sequence[Call], part: Part) -> bool:
         latest_call = max(latest_call, call.call_ns)
         if call.return_ns is not None and call.return_ns < latest_call:
             return False
-        answer, bank = bank.answer(call.operation)
+        answer, bank = call.put_to(bank)
         if call.result is not None and not agrees(call.operation, call.result, answer):
             return False
     numbers = {call.number for call in order}

@@ -14,8 +14,11 @@ Rules
 - `index` is the log index of the entry that carried a write, or of the state that a read was answered from, and None
   where the answer does not say. Of a retry, the answer names the entry that decided it *first*: that index stands
   in the result, not here.
-- A history has no memos, references, value dates or labels of transactions, which decide nothing. An id conflict in
-  these alone is recorded as an unknown outcome.
+- A history has no memos, references or labels of transactions, which decide nothing. It needs value dates only if it
+  closes periods, and then each leg has its own or that of its transaction. An id conflict in these four alone is
+  recorded as an unknown outcome.
+- `times` has the `time_ns` of each log entry that an answer to a write or to `OutcomeOf` names, by its index. That is
+  the log's clock, which need not agree with the history's. Only holds, velocity limits and closings need it.
 
 Which index an answer of the product carries, and where it is recorded:
 
@@ -30,7 +33,7 @@ Which index an answer of the product carries, and where it is recorded:
 How they look as JSON is `json_lines.py`. docs/testing.md shows an example of each.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 import attrs
 
@@ -62,6 +65,22 @@ class Move:
 
 
 @attrs.frozen
+class Limit:
+    """A velocity limit, with the fields of proto/bank.proto."""
+
+    direction: str
+    period: str
+    amount: int | None = None
+    count: int | None = None
+    utc_offset_minutes: int = 0
+
+
+def _in_order(limits: tuple[Limit, ...] | None) -> tuple[Limit, ...] | None:
+    """Limits are tested in this order (K43), and a retry may have them in any other."""
+    return None if limits is None else tuple(sorted(limits, key=lambda limit: (limit.direction, limit.period)))
+
+
+@attrs.frozen
 class Leg:
     """One leg, with the fields of proto/ledger.proto. A leg with one account has it in `source`."""
 
@@ -85,6 +104,14 @@ class Leg:
     available_max: int | None = None
     exponent: int | None = None
     is_default: bool = False
+    hold: str = ""
+    rest: bool = False
+    keep_open: bool = False
+    expires_in_ms: int | None = None
+    never_expires: bool = False
+    velocity: tuple[Limit, ...] | None = attrs.field(default=None, converter=_in_order)
+    value_date: str = ""
+    last_day: str = ""
 
 
 @attrs.frozen
@@ -103,13 +130,34 @@ class Balance:
 
 @attrs.frozen
 class OutcomeOf:
-    """A question about a transfer, which may be a leg. The answer NOT_A_TRANSFER is recorded as `Refused`."""
+    """A question about a transfer or a capture, which may be a leg. NOT_A_TRANSFER is recorded as `Refused`."""
 
     tx_id: TxId
     mode: ReadMode
 
 
 Operation = Open | Move | Transact | Balance | OutcomeOf
+
+
+def transactions_of(operation: Move | Transact) -> Iterator[Transact]:
+    """Each row of a batch as a transaction, or the transaction itself."""
+    if isinstance(operation, Transact):
+        yield operation
+        return
+    none = ("",) * len(operation.tx_ids)
+    columns = (operation.sources, operation.targets, operation.amounts, operation.currencies or none)
+    for tx_id, *fields in zip(operation.tx_ids, *columns, operation.reverses or none, strict=True):
+        yield Transact(tx_id, (Leg(LegKind.TRANSFER, *fields),))
+
+
+def ids_of(transaction: Transact) -> list[str]:
+    """Its own id, and then those of its legs if there are several (K23)."""
+    tx_id, legs = transaction.tx_id, len(transaction.legs)
+    return [tx_id, *[f"{tx_id}#{leg}" for leg in range(1, legs + 1)]] if legs > 1 else [tx_id]
+
+
+def legs_by_id(transaction: Transact) -> Iterator[tuple[str, Leg]]:
+    return zip(ids_of(transaction)[-len(transaction.legs) :], transaction.legs, strict=True)
 
 
 # What was answered
@@ -144,8 +192,8 @@ class Moved:
 class Transacted:
     """The recorded outcome of a transaction. `decided` is as in `Opened`.
 
-    `leg` has the cause of a refusal, from 1 on; 0: the answer does not say. `amounts` is what each leg moved, if the
-    transaction took effect and a leg has `up_to`.
+    `leg` has the cause of a refusal, from 1 on; 0: the answer does not say. `amounts` is what each leg moved,
+    reserved or released, if the transaction took effect and a leg has `up_to` or `rest`.
     """
 
     reason: Reason
@@ -168,6 +216,8 @@ class Conflict:
 @attrs.frozen
 class BalanceFound:
     balance: int
+    held: int = 0
+    incoming: int = 0
 
 
 @attrs.frozen
@@ -206,3 +256,4 @@ class Record:
     return_ns: int | None = None
     result: Result | None = None
     index: LogIndex | None = None
+    times: Mapping[LogIndex, int] = attrs.field(factory=dict, hash=False)

@@ -37,7 +37,7 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     `drift_ppm_max`: how far a node's clock may run apart from the history's, which excuses bounded reads.
     """
     evidence = Evidence(drift_ppm_max)
-    has_legs = not all(is_plain(record.operation) for record in records)
+    has_legs = not all(map(is_plain, records))
     with_legs = [part for part in parts_of(records, all_reads=True)[0] if not part.is_plain] if has_legs else []
     left_out = {call.number for part in with_legs for call in part.calls}
     evidence.gather(records, left_out)
@@ -62,7 +62,7 @@ def _judged_with_legs(parts: Sequence[Claims], evidence: Evidence) -> Report:
     bounds = evidence.real_time.bounds()
     judged = [witnessed(claims, bounds) for claims in parts]
     return Report(
-        tuple([finding for findings, _ in judged for finding in findings]),
+        (*parts[0].part.times.findings, *[finding for findings, _ in judged for finding in findings]),
         sum([call.rows for claims in parts for call in claims.part.calls]),
         sum([unjudged for _, unjudged in judged]),
     )

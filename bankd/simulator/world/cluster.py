@@ -7,6 +7,7 @@ A run has three phases:
   clients make a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end
   (V1). An upgrade is completed if the cluster version was raised in it, or should have been.
 - Then the cluster rests until every running member has applied all committed entries, and for a few heartbeats more.
+  If the plan has an idle time, another node is then asked to lead, and only its own entries can expire holds.
 
 A failed assertion or an unexpected exception of the product is a violation too, with the name CRASH. The same plan
 gives the same run in every process, because nothing here iterates over a set, or uses an address or a hash.
@@ -191,8 +192,21 @@ class Cluster:
         for client in self.clients:
             client.give_up_soon()
         self._settle(latest_ns + 2 * REST_NS_MIN)
+        if self._plan.idle_ns:
+            self._idle()
         if self._judges is not None:
             self._judges.finish(queue.now_ns, self.recorder.history)
+
+    def _idle(self) -> None:
+        """Run without calls, under a leader that has had none, if the last one can hand over."""
+        queue = self.context.queue
+        for leader in [node for node in self.nodes.values() if node.leads]:
+            assert leader.process is not None, "a leader runs"
+            others = sorted(leader.process.replica.raft.configuration.voters - self._plan.stays_down - {leader.name})
+            if others:
+                leader.transfer_leadership(others[0], self._plan.product.election_timeout_ns)
+        queue.run_until(queue.now_ns + self._plan.idle_ns)
+        self._settle(queue.now_ns + REST_NS_MIN)
 
     def _chunks_max(self) -> int:
         """Return the number of messages in the largest snapshot that a follower may still have to receive."""

@@ -292,6 +292,9 @@ class Process:
 
     def ready(self, stepped: Sequence[Event], now_ns: int) -> Effects:
         world_ns = self._context.queue.now_ns
+        # Simulated clients send small batches. Every second node treats them as large ones, so both ways are compared.
+        if self._machine.name.encode()[-1] % 2 == 0:
+            self.replica.ledger.set_large_batch_rows(1)
         effects = self.replica.ready(self._machine.clock.wall_ns(world_ns), now_ns)
         events, self._persisted = [*self._persisted, *stepped], []
         for watcher in self._context.watchers:

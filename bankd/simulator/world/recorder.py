@@ -1,8 +1,8 @@
 """Record the calls of a run as a history, for the checkers that see only what clients asked and got.
 
 Limits:
-- A history has no memos, references, value dates or labels of transactions. If a call differs from the recorded one by
-  them alone, the history says that its outcome is unknown.
+- A history has no memos, references or labels of transactions. It has value dates only if the run closes periods, and
+  only on legs. If a call differs from the recorded one by these four alone, its outcome is recorded as unknown.
 - In a run without transactions the same holds for reversals, and for a transfer that is refused as a reversal.
 - A history cannot say which accounts a caller manages. A run in which that matters has no history.
 - Of the reads, it has only balances and the outcomes of transfers.
@@ -20,19 +20,24 @@ from bankd.core.ledger.commands import (
     Leg,
     Malformed,
     RequestConflict,
+    Transaction,
     TransactionDone,
     TransactionsDone,
     TransfersDone,
 )
 from bankd.core.ledger.queries import BalanceFound, TransferFound
 from bankd.core.replica.effects import ReadDone, Result
+from bankd.core.velocity import unpack_limits
+from bankd.core.versions import HOLDS_SINCE, PERIODS_SINCE
 from bankd.errors import Refusal
 from bankd.simulator.history import records
 from bankd.simulator.history.records import Operation, Record
-from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit
-from bankd.types import AccountState, LegKind, LogIndex, Reason
+from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit, first_version_with
+from bankd.types import PAYMENT_KINDS, AccountState, LogIndex, Reason
 
 UNRECORDED: Final = frozenset({"memo", "reference", "value_date", "labels"})
+
+Times = dict[LogIndex, int]
 
 
 class HistoryRecorder:
@@ -43,6 +48,9 @@ class HistoryRecorder:
         self.history: list[Record] = []
         self._is_recording = not any(submit.unforced for submit in submits)
         self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
+        versions = {first_version_with(transaction) for submit in submits for transaction in submit.transactions}
+        self._needs_times = not versions.isdisjoint((HOLDS_SINCE, PERIODS_SINCE))
+        self._needs_value_dates = PERIODS_SINCE in versions
         # This maps the number of a call in progress to its places in the history: one for each transaction.
         self._places: dict[int, range] = {}
 
@@ -56,18 +64,22 @@ class HistoryRecorder:
         places = self._places.pop(number)
         if isinstance(result, TransactionsDone):
             for place, outcome in zip(places, result.outcomes, strict=self._is_recording):
-                self._answer(place, now_ns, self._transacted(outcome))
+                self._answer(place, now_ns, self._transacted(outcome), _times(outcome))
             return max(outcome.index for outcome in result.outcomes)
         if result is None or (answer := self._result(result)) is None:
             return LogIndex(0)
         index = result.index if isinstance(result, TransfersDone | ReadDone) else None
         for place in places:
-            self._answer(place, now_ns, answer, None if isinstance(answer, records.Refused) else index)
+            self._answer(place, now_ns, answer, _times(result), None if isinstance(answer, records.Refused) else index)
         return index or LogIndex(0)
 
-    def _answer(self, place: int, now_ns: int, result: records.Result | None, index: LogIndex | None = None) -> None:
+    def _answer(
+        self, place: int, now_ns: int, result: records.Result | None, times: Times, index: LogIndex | None = None
+    ) -> None:
         if result is not None:
-            self.history[place] = attrs.evolve(self.history[place], return_ns=now_ns, result=result, index=index)
+            record = self.history[place]
+            times = times if self._needs_times else {}
+            self.history[place] = attrs.evolve(record, return_ns=now_ns, result=result, index=index, times=times)
 
     def _operations(self, request: Request) -> list[Operation]:
         match request:
@@ -76,11 +88,18 @@ class HistoryRecorder:
                 reverses = () if "reverses" in self._unrecorded else request.reverses
                 return [records.Move(*columns, request.currencies, reverses)]
             case Submit(transactions=transactions):
-                return [records.Transact(one.tx_id, tuple(map(_leg, one.legs))) for one in transactions]
+                return [records.Transact(one.tx_id, self._legs(one)) for one in transactions]
             case Ask():
                 return []
             case _:
                 return [request]
+
+    def _legs(self, transaction: Transaction) -> tuple[records.Leg, ...]:
+        shared = transaction.values.get("value_date", "")
+        return tuple(
+            _leg(leg, leg.values.get("value_date", shared) if self._needs_value_dates else "")
+            for leg in transaction.legs
+        )
 
     def _result(self, result: Result) -> records.Result | None:
         """Return what the history says of an answer, or None if it must say that the outcome is unknown."""
@@ -95,9 +114,9 @@ class HistoryRecorder:
                 return records.Conflict(differs)
             case TransfersDone():
                 return self._moved(result)
-            case ReadDone(answer=BalanceFound(balance=balance)):
-                return records.BalanceFound(balance)
-            case ReadDone(answer=TransferFound(record=row)) if row.kind is not LegKind.TRANSFER:
+            case ReadDone(answer=BalanceFound(balance=balance, held=held, incoming=incoming)):
+                return records.BalanceFound(balance, held, incoming)
+            case ReadDone(answer=TransferFound(record=row)) if row.kind not in PAYMENT_KINDS:
                 return records.Refused("NOT_A_TRANSFER")
             case ReadDone(answer=TransferFound(record=row)):
                 fields = row.source, row.target, row.amount, row.status, row.index, row.available
@@ -133,10 +152,25 @@ class HistoryRecorder:
         return status == Reason.INVALID_REVERSAL and "reverses" in self._unrecorded
 
 
-def _leg(leg: Leg) -> records.Leg:
+def _times(answer: Result | TransactionDone) -> Times:
+    """Return the time of each log entry that an answer names. Holds, velocity limits and closings need them."""
+    match answer:
+        case TransactionDone():
+            return {answer.index: answer.time_ns}
+        case TransfersDone():
+            return {answer.index: answer.time_ns} | {one.index: one.time_ns for one in answer.details.values()}
+        case ReadDone(answer=TransferFound(record=row)):
+            return {row.index: row.time_ns}
+        case _:
+            return {}
+
+
+def _leg(leg: Leg, value_date: str) -> records.Leg:
     values = {name: value for name, value in leg.values.items() if name not in UNRECORDED}
     if "account_labels" in values:
         values["account_labels"] = unpack_labels(values["account_labels"])
     if values.get("state") in list(AccountState):
         values["state"] = AccountState(values["state"])
-    return records.Leg(leg.kind, leg.source, leg.target, leg.amount, **values)
+    if "velocity" in values:
+        values["velocity"] = tuple(records.Limit(**attrs.asdict(limit)) for limit in unpack_limits(values["velocity"]))
+    return records.Leg(leg.kind, leg.source, leg.target, leg.amount, value_date=value_date, **values)

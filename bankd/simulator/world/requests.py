@@ -1,19 +1,25 @@
 """Translate the calls of a plan into the requests that nodes receive."""
 
-from typing import assert_never
+from typing import Final, assert_never
 
 import attrs
 
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.queries import ListTransfers
-from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE, PERIODS_SINCE, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit
+from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit, first_version_with
 from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
 from bankd.wire.methods import Method
 from bankd.wire.origins import encode_origin
 from bankd.wire.transactions import transactions_request
+
+# The questions and kinds of rows that came after transactions, with their cluster versions.
+LATER_WORDS: Final = {
+    **dict.fromkeys(("hold", "holds", "capture", "release", "expire"), HOLDS_SINCE),
+    **dict.fromkeys(("periods", "close_period"), PERIODS_SINCE),
+}
 
 
 def resolved(request: Request, seen_index: LogIndex) -> Request:
@@ -25,8 +31,12 @@ def resolved(request: Request, seen_index: LogIndex) -> Request:
 
 def version_needed(request: Request) -> int:
     """Return the cluster version that a node's program must read. Real clients learn it from the node's Hello."""
-    is_new = isinstance(request, Submit | Ask) or (isinstance(request, Move) and bool(request.currencies))
-    return TRANSACTIONS_SINCE if is_new else CLUSTER_VERSION_FIRST
+    if isinstance(request, Submit):
+        return max(map(first_version_with, request.transactions))
+    if isinstance(request, Ask):
+        words = [request.question, *request.values.get("kinds", "").split(",")]
+        return max(LATER_WORDS.get(word, TRANSACTIONS_SINCE) for word in words)
+    return TRANSACTIONS_SINCE if isinstance(request, Move) and request.currencies else CLUSTER_VERSION_FIRST
 
 
 def origin_of(request: Request) -> bytes:
@@ -67,12 +77,19 @@ def _encoded_question(ask: Ask) -> tuple[Method, bytes]:
             return Method.GET_TRANSACTION, client_codec.encode_get_transaction(values.get("tx_id", ""), mode)
         case "currencies":
             return Method.LIST_CURRENCIES, client_codec.encode_list_currencies(mode)
+        case "periods":
+            return Method.LIST_CLOSED_PERIODS, client_codec.encode_list_closed_periods(mode)
         case "account":
             return Method.GET_ACCOUNT, client_codec.encode_get_account(values.get("account", ""), mode)
         case "accounts":
             return Method.LIST_ACCOUNTS, client_codec.encode_list_accounts("", 0, system, mode, 0, prefix, labels)
         case "sums":
             return Method.SUM_BALANCES, client_codec.encode_sum_balances(prefix, labels, system, mode)
+        case "hold":
+            return Method.GET_HOLD, client_codec.encode_get_hold(values.get("hold", ""), mode)
+        case "holds":
+            account, after, limit = values.get("account"), values.get("after", ""), values.get("limit", 0)
+            return Method.LIST_HOLDS, client_codec.encode_list_holds(account, after, limit, mode)
         case _:
             kinds = tuple(map(LegKind, values.pop("kinds").split(","))) if "kinds" in values else ()
             query = ListTransfers(kinds=kinds, **values)

@@ -14,6 +14,8 @@ from bankd.simulator.campaign.many import Campaign, CampaignOptions, Failure, Pr
 from bankd.simulator.campaign.run import Broken, Result, Seed
 from bankd.simulator.campaign.workers import Lost, results
 
+pytestmark = pytest.mark.long
+
 S = 10**9
 COUNTS = {
     "simulated_ns": 60 * S,

@@ -189,6 +189,14 @@ WRONG: list[tuple[object, str]] = [
     (transacted({"kind": "update", "state": "iced"}),
      "operation.legs[0].state is 'iced', which is none of open, no-debits, no-credits, frozen, closed"),
     (transacted({"kind": "update", "account_labels": {"k": 1}}), "operation.legs[0].account_labels.k must be a text"),
+    (transacted({"kind": "capture", "rest": True}), "result.amounts has 0 amounts, and not one for each of 1 legs"),
+    (transacted({"kind": "expire"}), "operation.legs[0].kind is 'expire', which only a recorded row can have"),
+    (transacted({"kind": "update", "velocity": [{"period": "day"}]}),
+     "operation.legs[0].velocity[0].direction is missing"),
+    (MOVED | {"times": {"last": 1}}, "times names 'last', which is no log index"),
+    (MOVED | {"times": {"7": -1}}, "times.7 must be nanoseconds since 1970, from 0 to 2**64 - 1"),
+    ({"client": 1, "operation": MOVE, "call_ns": 1, "times": {"7": 1}},
+     "times come from an answer: an unknown outcome has none"),
     (transacted(SWEEP), "result.amounts has 0 amounts, and not one for each of 1 legs"),
 ]  # fmt: skip
 

@@ -11,6 +11,7 @@ from bankd.simulator.history.records import (
     BalanceFound,
     Conflict,
     Leg,
+    Limit,
     Move,
     Moved,
     NotFound,
@@ -24,13 +25,17 @@ from bankd.simulator.history.records import (
     Transacted,
 )
 from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountState, LegKind, Reason
+from tests.core.ledger import naive_input
+from tests.core.ledger.drawn_holds import DrawWithHolds
 from tests.core.ledger.drawn_transactions import Draw, Transfers
-from tests.core.ledger.naive_bank import TEXTS, NaiveBank
+from tests.core.ledger.naive_bank import NaiveBank
 
 
 def leg(kind, source="", target="", amount=0, **fields):
-    fields = {name: value for name, value in fields.items() if name not in TEXTS}
+    fields = {name: value for name, value in fields.items() if name not in ("memo", "reference")}
     state = fields.pop("state", None)
+    if "velocity" in fields:
+        fields["velocity"] = [Limit(*limit) for limit in fields["velocity"]]
     return Leg(LegKind(kind), source, target, amount, state=state and AccountState(state), **fields)
 
 
@@ -41,7 +46,10 @@ def pay(source, target, amount, **fields):
 @cache
 def _naive_leg(one):
     default = attrs.asdict(Leg(None), recurse=False)
-    return {name: value for name, value in attrs.asdict(one, recurse=False).items() if value != default[name]}
+    fields = {name: value for name, value in attrs.asdict(one, recurse=False).items() if value != default[name]}
+    if "velocity" in fields:
+        fields["velocity"] = frozenset(naive_input.Limit(*attrs.astuple(limit)) for limit in one.velocity)
+    return fields
 
 
 def _reason(answer):
@@ -64,13 +72,15 @@ def answer(naive, operation):
         case Move():
             return _moved(naive, operation)
         case Balance(account):
-            return BalanceFound(naive.balances[account]) if account in naive.accounts else NotFound()
+            if account not in naive.accounts:
+                return NotFound()
+            return BalanceFound(naive.balances[account], naive.held(account), naive.incoming(account))
     if (row := naive.rows.get(operation.tx_id)) is None:
         return NotFound()
     (reason, available), sent = _reason(row.answer), row.sent
-    if sent["kind"] != "transfer" or (reason is Reason.OK and not row.moved):
+    if sent["kind"] not in ("transfer", "capture") or (reason is Reason.OK and not row.moved):
         return Refused("NOT_A_TRANSFER")
-    amount = row.moved or sent["amount"]
+    amount = row.moved or sent.get("amount", 0)
     return OutcomeFound(sent["source"], sent["target"], amount, reason.status, row.index, available, reason)
 
 
@@ -99,9 +109,12 @@ class Traffic:
     retried: float = 0.0  # of those that are lost
 
 
-def history(random, naive, operations, traffic, entries):
-    """Entry n is decided at the time 100 n, and read at 100 n + 50. Half of the lost writes never arrive."""
-    records, retries, (write, read) = [], [], operations
+def history(random, naive, operations, traffic, entries, next_time=None):
+    """Entry n is decided at the time 100 n, and read at 100 n + 50. Half of the lost writes never arrive.
+
+    With `next_time`, entries have a time of the log, and some have no write: an idle leader's, or one without commands.
+    """
+    records, retries, times, (write, read) = [], [], {}, operations
 
     def record(operation, moment, is_write):
         called, returned = (moment + sign * random.randint(1, int(100 * traffic.spread)) for sign in (-1, 1))
@@ -112,41 +125,52 @@ def history(random, naive, operations, traffic, entries):
                 retries.append(operation)
             return Record(0, operation, called)
         index = naive.index if not is_write or isinstance(operation, Move) else None
-        return Record(
-            0, operation, called, returned, answer(naive, operation), index if random.random() < 0.9 else None
-        )
+        result = answer(naive, operation)
+        named = result.decided.values() if isinstance(result, Moved) else [getattr(result, "decided", None)]
+        own_times = {one: times[one] for one in named if one in times}
+        return Record(0, operation, called, returned, result, index if random.random() < 0.9 else None, own_times)
 
     while (entries := entries - 1) >= 0 or retries:
         naive.index += 1
-        again = [retries.pop() for _ in range(len(retries))]
-        records += [record(operation, 100 * naive.index, True) for operation in again]
-        records += [record(write(), 100 * naive.index, True) for _ in range(random.randint(1, traffic.entry_writes))]
+        has_writes = next_time is None or random.random() < 0.8
+        if next_time is not None:
+            times[naive.index] = naive.time = next_time()
+            if has_writes or random.random() < 0.7:
+                naive.expire()
+        if has_writes:
+            again, moment = [retries.pop() for _ in range(len(retries))], 100 * naive.index
+            records += [record(operation, moment, True) for operation in again]
+            records += [record(write(), moment, True) for _ in range(random.randint(1, traffic.entry_writes))]
         records += [record(read(), 100 * naive.index + 50, False) for _ in range(random.randrange(3))]
     random.shuffle(records)
     return records
 
 
-def wide_history(seed, traffic, entries):
-    """With all that the tests of the ledger send."""
-    random, naive = Random(seed), NaiveBank()
-    draw = Draw(random, naive, edges=0.2 * (seed % 2))
+def wide_history(seed, traffic, entries, naive=None, kind=None):
+    """With all that the tests of the ledger send. Holds and velocity limits come with a bank that has a time.
+
+    Only a `kind` of draw that is given keeps its value dates.
+    """
+    random, naive = Random(seed), naive or NaiveBank()
+    draw = (kind or (DrawWithHolds if naive.time else Draw))(random, naive, edges=0.2 * (seed % 2))
 
     def write():
         if len(naive.accounts) < 4:
             return Open(draw.name(), random.randrange(300))
         if random.random() < 0.7:
             tx_id, legs, _ = draw.transaction()
-            return Transact(tx_id, tuple(leg(**one) for one in legs))
+            undated = {} if kind else {"value_date": ""}
+            return Transact(tx_id, tuple(leg(**one | undated) for one in legs))
         rows = Transfers([draw.row() for _ in range(random.randint(1, 3))], "").rows
         names = ("source", "target", "amount", "currency", "reverses")
         return Move(tuple(id_ for id_, _ in rows), *[tuple(one.get(name, "") for _, one in rows) for name in names])
 
     def read():
         if naive.rows and random.random() < 0.3:
-            return OutcomeOf(random.choice([*naive.rows, f"t{len(draw.sent)}"]), LINEARIZABLE)
+            return OutcomeOf(random.choice([*draw.rows(), f"t{len(draw.sent)}"]), LINEARIZABLE)
         return Balance(draw.name(), LINEARIZABLE)
 
-    return history(random, naive, (write, read), traffic, entries)
+    return history(random, naive, (write, read), traffic, entries, draw.next_time if naive.time else None)
 
 
 def narrow_history(seed, traffic, entries):

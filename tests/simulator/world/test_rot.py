@@ -9,11 +9,12 @@ import pytest
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.plans.plan import Fault, Partition, Rot
 from bankd.simulator.world.random import Stream
-from tests.markers import long
 from tests.simulator.world.clusters import N2, NODES, S
 from tests.simulator.world.test_snapshots import Snapshots, busy, watched
 
-SEEDS = [0, *long([1, 2])]  # of the bits
+pytestmark = pytest.mark.long
+
+SEEDS = [0, 1, 2]  # of the bits
 T = TypeVar("T")
 ALONE = Partition(4 * S, 12 * S, tuple((a, b) for a in NODES for b in NODES if a != b and N2 in (a, b)))
 

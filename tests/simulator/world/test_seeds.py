@@ -12,15 +12,23 @@ import pytest
 
 from bankd.simulator.campaign.many import Campaign, CampaignOptions, Progress
 from bankd.simulator.campaign.run import CLUSTERS, Seed
-from bankd.simulator.world.draw import transactions
+from bankd.simulator.world.draw import holds, periods, transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.plans.text import dumps, loads
 
 FIRST = 1000
 # First seed, simulated seconds and number of seeds: short runs find more, and some things take their time.
-# The last two run the new program, or upgrade to it. Five of the last ones have transactions, four with an upgrade.
-CAMPAIGNS = [(FIRST, 5, 60), (FIRST, 20, 5), (FIRST_SEED, 5, 20), (transactions.FIRST_SEED + 29, 5, 6)]
+# From the third on they run the new program, or upgrade to it. Five seeds of the fourth have transactions, four with an
+# upgrade. Five of the fifth have holds, one with a backlog. Those of the last close periods.
+CAMPAIGNS = [
+    (FIRST, 5, 60),
+    (FIRST, 20, 5),
+    (FIRST_SEED, 5, 20),
+    (transactions.FIRST_SEED + 29, 5, 6),
+    (holds.FIRST_SEED + 22, 5, 5),
+    (periods.FIRST_SEED + 82, 5, 2),
+]
 ACKNOWLEDGED_MIN = 2  # calls a second
 JUDGED_MIN = 0.25  # of the operations in histories: a few large ones are given up for the most part
 REPLAYED = 2  # of them, each in processes of its own

@@ -18,6 +18,8 @@ from bankd.storage.snapshots.format import file_name
 from bankd.types import LogIndex, NodeId
 from tests.simulator.world.clusters import MS, N1, N3, NODES, Notes, S, plan
 
+pytestmark = pytest.mark.long
+
 EVERY = 10
 AWAY = Crash(4 * S, 12 * S, N3, power=False)
 TO_AND_FROM = tuple((a, b) for a in NODES for b in NODES if a != b and N3 in (a, b))

@@ -84,7 +84,8 @@ def test_the_calls_that_one_seed_draws_meet_almost_every_rule():
     judges = Judges(plan)
     assert run(plan, judges=judges).violation is None
     met = {row.record.reason for row in judges._bank.rows.values()}
-    assert met >= set(Reason) - {Reason.LIMIT_EXCEEDED, Reason.TOO_MANY_CURRENCIES, Reason.TOO_MANY_LABELS}
+    of_transactions = {reason for reason in Reason if reason < Reason.HOLD_NOT_OPEN}
+    assert met >= of_transactions - {Reason.LIMIT_EXCEEDED, Reason.TOO_MANY_CURRENCIES, Reason.TOO_MANY_LABELS}
 
 
 def test_a_run_has_no_history_if_a_caller_manages_only_some_accounts():

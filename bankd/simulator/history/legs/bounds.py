@@ -1,5 +1,7 @@
 """Find wrong balances, passed bounds and ignored states, without a search and at any size (M2, M4, M5, M7).
 
+The same goes for a period that is closed before it is over, and for a value date in a closed one (K45, K46).
+
 The answers say what each log entry moved and set, but not in which order. So an account has a set of possible values
 for each setting: those before the entry, those that it sets, and those of writes that may have taken effect. A finding
 here holds for all of them, and so for every order.
@@ -14,55 +16,117 @@ import attrs
 
 from bankd.simulator.history.calls import Call
 from bankd.simulator.history.decisions import Finding
-from bankd.simulator.history.legs.bank import NO_CREDITS, NO_DEBITS, Settings, settings_in, transactions_of
+from bankd.simulator.history.legs.books import Settings
 from bankd.simulator.history.legs.claims import Placed
-from bankd.simulator.history.records import Balance, BalanceFound, Leg, Move, Moved, Open, Opened, Transact, Transacted
-from bankd.types import OPENING_ACCOUNT, AccountId, AccountState, LegKind, Reason, TransferStatus
+from bankd.simulator.history.legs.holds import Holds, Step
+from bankd.simulator.history.legs.rules import NO_CREDITS, NO_DEBITS, settings_in
+from bankd.simulator.history.legs.times import Times, over_everywhere
+from bankd.simulator.history.records import (
+    Balance,
+    BalanceFound,
+    Leg,
+    Move,
+    Moved,
+    Open,
+    Opened,
+    Transact,
+    Transacted,
+    legs_by_id,
+    transactions_of,
+)
+from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, AccountId, AccountState, LegKind, Reason, TransferStatus
 
 Setting = tuple[AccountId, str]  # an account, and "floor", "ceiling" or "state"
-Step = tuple[Leg, int]  # a leg that took effect, with the amount that it moved; the number of its record
 
 
 def broken_bounds(placed: Placed) -> list[Finding]:
-    """At most one finding for each account."""
-    accounts = _Accounts()
+    """At most one finding for each account, one for periods, and those of `holds`."""
+    accounts, sizes = _Accounts(Holds(placed.part.times)), _sizes_of_holds(placed.part.calls)
+    periods = _Periods(placed.part.times)
     for place, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
-        calls, steps, done = list(group), list[Step](), set[object]()
+        calls, steps = list(group), dict[str, Step]()
         for call in calls:
-            if call.number not in placed.claims:
-                accounts.doubt(list(_legs(call)))
-                continue
-            for key, leg in _legs(call):  # two claims of one id may differ in what they leave out
-                if key not in done:
-                    done.add(key)
-                    steps.append((leg, placed.origins[call.number].number))
-        accounts.apply(place // 2, steps)
+            for id_, leg in _legs(call):
+                if call.number in placed.claims:  # two claims of one id may differ in what they leave out
+                    steps.setdefault(id_, Step(id_, leg, placed.origins[call.number].number))
+                else:
+                    accounts.doubt(id_, attrs.evolve(leg, amount=sizes[leg.hold]) if leg.rest else leg)
+        accounts.apply(place // 2, list(steps.values()))
+        periods.apply(place // 2, list(steps.values()))
         for call in calls:
             if call.return_ns == place:
                 accounts.read(place // 2, call, placed.origins[call.number].number)
                 for read in call.together:
                     accounts.read(place // 2, read, read.number)
-    return list(accounts.findings.values())
+            if call.number in placed.claims and (refused := _found_no_hold(call)) is not None:
+                accounts.holds.not_open(place // 2, refused, placed.origins[call.number].number)
+    return [*accounts.holds.findings.values(), *accounts.findings.values(), *periods.findings[:1]]
 
 
-def _legs(call: Call) -> Iterator[tuple[object, Leg]]:
-    """The legs that took effect, or without an answer all. Each comes with a key, and with the amount that it moved."""
+def _legs(call: Call) -> Iterator[tuple[str, Leg]]:
+    """The legs that took effect, or without an answer all. Each comes with its id, and with the amount that it took."""
     match call.operation, call.result:
         case Open(account, balance), None | Opened(success=True):
-            yield account, Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)
+            yield f"\0{account}", Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)  # no row's id
         case Move() as move, None | Moved() as result:
             for row, one in enumerate(transactions_of(move)):
                 if result is None or result.statuses[row] == TransferStatus.COMMITTED_OK:
-                    yield (one.tx_id, 0), one.legs[0]
-        case Transact(tx_id, legs), None | Transacted(reason=Reason.OK) as result:
-            for number, leg in enumerate(legs):
-                yield (tx_id, number), attrs.evolve(leg, amount=result.amounts[number]) if result and leg.up_to else leg
+                    yield one.tx_id, one.legs[0]
+        case Transact() as transaction, None | Transacted(reason=Reason.OK) as result:
+            for number, (id_, leg) in enumerate(legs_by_id(transaction)):
+                yield (
+                    id_,
+                    attrs.evolve(leg, amount=result.amounts[number]) if result and (leg.up_to or leg.rest) else leg,
+                )
+
+
+def _sizes_of_holds(calls: Sequence[Call]) -> Counter[str]:
+    """The most that a hold can have reserved, by its id."""
+    sizes = Counter[str]()
+    for call in calls:
+        if isinstance(call.operation, Transact):
+            for id_, leg in _legs(call):
+                sizes[id_] = max(sizes[id_], leg.amount if leg.kind is LegKind.HOLD else 0)
+    return sizes
+
+
+def _found_no_hold(call: Call) -> Leg | None:
+    """The leg that was refused with HOLD_NOT_OPEN, unless an earlier leg of its transaction may have ended the hold."""
+    match call.operation, call.result:
+        case Transact(legs=legs), Transacted(reason=Reason.HOLD_NOT_OPEN, leg=number) if 0 <= number <= len(legs):
+            *earlier, refused = legs[: number or len(legs)]
+            if (number or not earlier) and all(leg.hold != refused.hold for leg in earlier):
+                return refused
+    return None
+
+
+@attrs.define(eq=False)
+class _Periods:
+    """Follows the closings that are known. Within one entry, a leg may have come before them."""
+
+    _times: Times
+    findings: list[Finding] = attrs.field(factory=list)
+    _last_day: str = ""
+    _closed_by: int = 0  # a record
+
+    def apply(self, index: int, steps: Sequence[Step]) -> None:
+        for id_, leg, record in steps:
+            if leg.value_date and leg.value_date <= self._last_day:
+                text = f"{id_} is dated {leg.value_date} at index {index}, but {self._last_day} was closed before"
+                self.findings.append(Finding("K46", text, (self._closed_by, record)))
+        for id_, leg, record in steps:
+            if leg.kind is LegKind.CLOSE_PERIOD and self._times.at_index(index)[1] < over_everywhere(leg.last_day):
+                text = f"{id_} closes {leg.last_day} at index {index}, before that day has ended at UTC-12"
+                self.findings.append(Finding("K45", text, (record,)))
+            if leg.kind is LegKind.CLOSE_PERIOD and leg.last_day > self._last_day:
+                self._last_day, self._closed_by = leg.last_day, record
 
 
 @attrs.define(eq=False)
 class _Accounts:
     """`balances` follow from the claims. Other writes may have added up to `gains`, and taken up to `losses`."""
 
+    holds: Holds
     findings: dict[AccountId, Finding] = attrs.field(factory=dict)
     balances: Counter[AccountId] = attrs.field(factory=Counter)
     gains: Counter[AccountId] = attrs.field(factory=Counter)
@@ -70,55 +134,70 @@ class _Accounts:
     settings: dict[Setting, set[Any]] = attrs.field(factory=dict)
     doubtful: dict[Setting, set[Any]] = attrs.field(factory=lambda: defaultdict(set))
 
-    def doubt(self, legs: Sequence[tuple[object, Leg]]) -> None:
-        for _, leg in legs:
+    def doubt(self, id_: str, leg: Leg) -> None:
+        self.holds.doubt(id_, leg)
+        if leg.kind in PAYMENT_KINDS:
             self.losses[leg.source] += max(leg.amount, 0)
             self.gains[leg.target] += max(leg.amount, 0)
-            for name, value in settings_in(leg).items():
-                self.doubtful[leg.source, name].add(value)
+        for name, value in settings_in(leg).items():
+            self.doubtful[leg.source, name].add(value)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
         after: dict[Setting, set[Any]] = defaultdict(set)
         replaced = set[Setting]()
-        for leg, _ in steps:
+        for _, leg, _ in steps:
             for name, value in settings_in(leg).items():
                 after[leg.source, name].add(value)
                 if not leg.exist_ok:
                     replaced.add((leg.source, name))
         for setting, values in after.items():
             self.settings[setting] = self._known(setting) | values
-        self._move(index, [step for step in steps if step[0].kind is LegKind.TRANSFER and step[0].amount])
+        if self.holds.times.matter or any(step.leg.hold for step in steps):
+            self.holds.apply(index, steps)
+        self._move(index, [step for step in steps if step.leg.amount and step.leg.kind is not LegKind.RELEASE])
         self.settings |= {setting: after[setting] for setting in replaced}
 
     def read(self, index: int, call: Call, record: int) -> None:
         if isinstance(call.operation, Balance) and isinstance(call.result, BalanceFound):
             account, found = call.operation.account, call.result.balance
+            self.holds.read(index, account, call.result, record)
             if not -self.losses[account] <= found - self.balances[account] <= self.gains[account]:
                 text = f"has {found} at index {index}, but the writes up to there leave {self.balances[account]}"
                 self._find("R1", account, text, record)
 
     def _move(self, index: int, steps: Sequence[Step]) -> None:
-        """After its last debit that is not forced, an account is at its floor or above. Only forced ones can follow."""
+        """After its last debit or hold that is not forced, an account less what is held is at its floor or above.
+
+        Only forced ones can lower that afterwards: a capture takes what was held.
+        """
         forced_out, forced_in = Counter[AccountId](), Counter[AccountId]()
-        for leg, _ in steps:
-            self.balances[leg.source] -= leg.amount
-            self.balances[leg.target] += leg.amount
+        for _, leg, _ in steps:
+            if leg.kind in PAYMENT_KINDS:
+                self.balances[leg.source] -= leg.amount
+                self.balances[leg.target] += leg.amount
             forced_out[leg.source] += leg.amount * leg.force
             forced_in[leg.target] += leg.amount * leg.force
-        for leg, record in steps:
-            source, target = leg.source, leg.target
-            for account, verb, barring in (source, "paid", NO_DEBITS), (target, "was paid", NO_CREDITS):
-                states = self._possible(account, "state")
-                if states <= ({AccountState.CLOSED} if leg.force else barring):
-                    text = f"{verb} {leg.amount} at index {index}, but its state was {' or '.join(sorted(states))}"
-                    self._find("M7", account, text, record)
-            if leg.force:
+        for _, leg, record in steps:
+            self._check_states(index, leg, record)
+            if leg.force or leg.kind is LegKind.CAPTURE:
                 continue
+            source, target = leg.source, leg.target
+            held, incoming = self.holds.least[source, "held"], self.holds.least[target, "incoming"]
             floor, ceiling = min(self._possible(source, "floor")), max(self._possible(target, "ceiling"))
-            if (most := self.balances[source] + self.gains[source] + forced_out[source]) < floor:
-                self._find("M2", source, f"is left with {most} at index {index}, below its floor of {floor}", record)
-            if (least := self.balances[target] - self.losses[target] - forced_in[target]) > ceiling:
-                self._find("M2", target, f"reaches {least} at index {index}, above its ceiling of {ceiling}", record)
+            if (most := self.balances[source] + self.gains[source] + forced_out[source] - held) < floor:
+                left = f"{most} besides {held} held" if held else most
+                self._find("M2", source, f"is left with {left} at index {index}, below its floor of {floor}", record)
+            if (least := self.balances[target] - self.losses[target] - forced_in[target] + incoming) > ceiling:
+                reached = f"{least} with {incoming} incoming" if incoming else least
+                self._find("M2", target, f"reaches {reached} at index {index}, above its ceiling of {ceiling}", record)
+
+    def _check_states(self, index: int, leg: Leg, record: int) -> None:
+        verbs = ("reserved", "was promised") if leg.kind is LegKind.HOLD else ("paid", "was paid")
+        for account, verb, barring in zip((leg.source, leg.target), verbs, (NO_DEBITS, NO_CREDITS), strict=True):
+            states = self._possible(account, "state")
+            if states <= ({AccountState.CLOSED} if leg.force else barring):
+                text = f"{verb} {leg.amount} at index {index}, but its state was {' or '.join(sorted(states))}"
+                self._find("M7", account, text, record)
 
     def _known(self, setting: Setting) -> set[Any]:
         return self.settings.get(setting) or {getattr(Settings(), setting[1])}

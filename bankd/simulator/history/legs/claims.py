@@ -17,7 +17,6 @@ import attrs
 from bankd.simulator.history.calls import Call, Name, Part, rows_of
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.evidence import seen_since
-from bankd.simulator.history.legs.bank import transactions_of
 from bankd.simulator.history.real_time import LONG_AGO, Bounds, RealTime
 from bankd.simulator.history.records import (
     Balance,
@@ -32,6 +31,7 @@ from bankd.simulator.history.records import (
     OutcomeOf,
     Transact,
     Transacted,
+    transactions_of,
 )
 from bankd.types import ROW_ID_CONFLICT, AtLeast, Lease, Linearizable
 
@@ -105,7 +105,7 @@ class Claims:
             for number, (first, last, call, _) in enumerate(ranged)
         ]
         claims = frozenset(number for number, one in enumerate(ranged) if one[2] in self._claims)
-        return Placed(Part(calls), [origin for _, _, _, origin in ranged], claims)
+        return Placed(Part(calls, self.part.times), [origin for _, _, _, origin in ranged], claims)
 
     # Writes
 

@@ -16,8 +16,17 @@ from bankd.simulator.history.json_lines import operation_text, result_text
 from bankd.simulator.history.legs.bank import FullBank
 from bankd.simulator.history.legs.bounds import broken_bounds
 from bankd.simulator.history.legs.claims import Claims, Placed
-from bankd.simulator.history.real_time import Bounds, RealTime
-from bankd.simulator.history.records import Balance, Moved, Opened, OutcomeOf, Transact, Transacted
+from bankd.simulator.history.real_time import NEVER, Bounds, RealTime
+from bankd.simulator.history.records import (
+    Balance,
+    Move,
+    Moved,
+    Opened,
+    OutcomeOf,
+    Transact,
+    Transacted,
+    transactions_of,
+)
 from bankd.types import LegKind, Reason, TransferStatus
 
 WITNESS_WORK: Final = 5_000  # operations tried in some bank, and
@@ -39,9 +48,12 @@ class LogOrders(AllOrders):
         self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
         self._certain = set(_certain_places(placed.part))
 
-    def has_right_order(self) -> bool:
+    def _latest_ns(self) -> int:
+        return self.part.times.at_index((self.part.returns[self.farthest].return_ns or 0) // 2)[1]
+
+    def _passes_all(self) -> bool:
         try:
-            return super().has_right_order()
+            return super()._passes_all()
         except _NoOrder:
             return False
 
@@ -76,14 +88,19 @@ def _is_refusal(call: Call) -> bool:
 def _certain_places(part: Part) -> Iterator[int]:
     """The places of the entries before which every order leaves the same state.
 
-    There are none after a write with a range, or after an entry in which two calls configure one account.
+    There are none after a write with a range, or after an entry in which two calls configure one account, or one sets
+    its velocity limits and another names it. Where holds can expire, a balance with a range counts as a write.
     """
     in_progress_until, configured = -1, Counter[tuple[int, str]]()
+    reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
     for place, group in groupby(part.calls, key=lambda call: call.call_ns):
         if place % 2 == 0 and place > in_progress_until:
             yield place
-        for call in group:
-            if call.return_ns != place and not isinstance(call.operation, Balance | OutcomeOf):
+        calls = list(group)
+        if _limits_depend_on_order(calls):
+            return
+        for call in calls:
+            if call.return_ns != place and not isinstance(call.operation, reads):
                 return
             in_progress_until = max(in_progress_until, call.return_ns or 0)
             if isinstance(call.operation, Transact) and not _is_refusal(call):
@@ -91,6 +108,13 @@ def _certain_places(part: Part) -> Iterator[int]:
                 configured.update(own)
                 if any(configured[key] > 1 for key in own):
                     return
+
+
+def _limits_depend_on_order(calls: Sequence[Call]) -> bool:
+    writes = [call for call in calls if not _is_refusal(call)]
+    legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
+    limited = {("account", leg.source) for leg in legs if leg.velocity}
+    return any(count > 1 for count in Counter(name for call in writes for name in call.names & limited).values())
 
 
 def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
@@ -149,7 +173,7 @@ def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
     returns, ready = deque(part.returns), list[Call]()
     waiting = deque([call for call in part.calls if call.result is not None and call not in known])
     for write in (*writes, None):
-        fitting = True
+        fitting, latest_ns = True, NEVER if write is None else _decided_ns(write, part)
         while fitting:
             while returns and returns[0] in done:
                 returns.popleft()
@@ -157,9 +181,10 @@ def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
                 ready.append(waiting.popleft())
             fitting = False
             for call in list(ready):
-                answer, after = bank.answer(call.operation)
-                if after is bank and call.result is not None and agrees(call.operation, call.result, answer):
-                    fitting = True
+                answer, after = call.put_to(bank, latest_ns)
+                is_idle = after is bank or isinstance(call.operation, Balance)
+                if is_idle and call.result is not None and agrees(call.operation, call.result, answer):
+                    fitting, bank = True, after
                     ready.remove(call)
                     done.add(call)
                     yield call
@@ -167,3 +192,9 @@ def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
             bank = bank.answer(write.operation)[1]
             done.add(write)
             yield write
+
+
+def _decided_ns(write: Call, part: Part) -> int:
+    """The time of the log at which a write has decided its last id, or 0 if that is not known."""
+    transactions = transactions_of(write.operation) if isinstance(write.operation, Move | Transact) else ()
+    return max([part.times.of_transaction(one) or 0 for one in transactions], default=0)

@@ -28,7 +28,9 @@ from bankd.simulator.world.draw.absences import draw_absences
 from bankd.simulator.world.draw.calls import draw_operations
 from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
 from bankd.simulator.world.draw.faults import draw_faults
+from bankd.simulator.world.draw.holds import has_holds, with_holds
 from bankd.simulator.world.draw.membership import draw_changes, draw_joining
+from bankd.simulator.world.draw.periods import has_periods, with_periods
 from bankd.simulator.world.draw.transactions import draw_transactions, fewer_faults, has_transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_upgrade, with_memos
 from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
@@ -91,7 +93,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     stream = Stream(seed, "swarm")
     drawn_count = stream.pick(NODES)
     nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
-    transacts = has_transactions(seed)
+    transacts = has_transactions(seed) or has_holds(seed)
     product = draw_product(stream, SHORT_HEARTBEATS_NS if transacts else HEARTBEATS_NS)
     snapshots = Stream(seed, "swarm snapshots")
     takes_snapshots = snapshots.chance(SNAPSHOTS_PPM)
@@ -117,7 +119,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     others = (fewer_faults(Stream(seed, "fewer faults"), others) if transacts else others) + changes
     calls, count_max = Stream(seed, "swarm calls"), TIGHT_OPERATIONS_MAX if tight else None
     draw_calls = draw_transactions if transacts else draw_operations
-    clients, operations = draw_calls(calls, safety_ns, damage.among(others), count_max)
+    clients, operations = (0, ()) if has_holds(seed) else draw_calls(calls, safety_ns, damage.among(others), count_max)
     if has_absences:
         others += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
     upgraded, upgrades = frozenset[NodeId](), Stream(seed, "swarm upgrades")
@@ -128,7 +130,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     elif seed >= FIRST_SEED:
         upgraded = frozenset(nodes)
     limits, history = draw_limits(stream, tight=tight), Stream(seed, "swarm history")
-    return Plan(
+    plan = Plan(
         seed=seed,
         nodes=nodes,
         clients=clients,
@@ -150,6 +152,8 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         upgraded=upgraded,
         old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
+    with_calls = with_holds(plan, count_max) if has_holds(seed) else plan
+    return with_periods(with_calls, plan.traits) if has_periods(seed) else with_calls
 
 
 def draw_product(stream: Stream, heartbeats_ns: Sequence[int]) -> ProductOptions:

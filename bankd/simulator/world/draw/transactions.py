@@ -55,7 +55,7 @@ STATES: Final = ("open",) * 4 + ("no-debits", "no-credits", "frozen", "closed")
 LEGS: Final = (1, 1, 1, 2, 2, 2, 3, 3, 4, 6)
 DAYS: Final = ("2026-11-29", "2026-11-30", "2026-12-01")
 CALLERS: Final = ("", "", "ann", "bob")
-ROW_KINDS: Final = tuple(kind.value for kind in LegKind)
+ROW_KINDS: Final = ("transfer", "open", "update", "check", "currency", "transaction", "empty")
 RECENT_MAX: Final = 12  # Calls refer to this many of the latest transactions, names and transfers, or to any older one.
 
 
@@ -74,9 +74,16 @@ def draw_transactions(
 ) -> tuple[int, tuple[Operation, ...]]:
     """Return the number of clients and their calls, as `calls.draw_operations` does."""
     clients, teller = stream.pick(CLIENTS), Teller(stream)
+    moments = draw_moments(stream, clients, safety_ns, faults, count_max)
+    return clients, tuple(Operation(at_ns, client, teller.request()) for at_ns, client in moments)
+
+
+def draw_moments(
+    stream: Stream, clients: int, safety_ns: int, faults: Sequence[Fault], count_max: int | None
+) -> list[tuple[int, int]]:
+    """Return the time and the client of each call, in order."""
     count = stream.pick(OPERATIONS) * min(safety_ns, SHORT_NS) // SHORT_NS
-    times = draw_times(stream, min(count, count_max or count), clients, faults, safety_ns)
-    return clients, tuple(Operation(at_ns, client, teller.request()) for at_ns, client in sorted(times))
+    return sorted(draw_times(stream, min(count, count_max or count), clients, faults, safety_ns))
 
 
 class Teller:
@@ -111,19 +118,22 @@ class Teller:
     def _setup(self, code: str) -> Iterator[Transaction]:
         """Yield transactions that make a usual currency and its accounts, or open them again, and pay money in."""
         names = [name for name, currency in ACCOUNTS.items() if currency == code]
-        legs = [_leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code])] if code else []
+        legs = [make_leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code])] if code else []
         for name in names:
             floor = NO_FLOOR if name.endswith("x") else None
-            legs.append(_leg(LegKind.OPEN, name, currency=code, floor=floor, exist_ok=True))
-        legs += [_leg(LegKind.UPDATE, name, state="open") for name in names if not self._one_in(4)]
+            legs.append(make_leg(LegKind.OPEN, name, currency=code, floor=floor, exist_ok=True))
+        legs += [make_leg(LegKind.UPDATE, name, state="open") for name in names if not self._one_in(4)]
         yield self._remember(Transaction(self._new_id(), tuple(legs)))
-        paid = _leg(LegKind.TRANSFER, names[-1], self._stream.pick(names[:-1]), self._amount(), currency=code)
+        paid = make_leg(LegKind.TRANSFER, names[-1], self._stream.pick(names[:-1]), self._amount(), currency=code)
         yield self._remember(Transaction(self._new_id(), (paid,)))
 
     def _submit(self) -> Submit:
         transactions = tuple(self._transaction() for _ in range(self._stream.between(1, 3)))
         if len(legs := transactions[-1].legs) > 1 and self._one_in(2):  # In the same entry it finds what was undone.
             transactions += (self._remember(Transaction(self._new_id(), legs[:1])),)
+        return self._with_origin(transactions)
+
+    def _with_origin(self, transactions: tuple[Transaction, ...]) -> Submit:
         unforced = [AccountId(name) for name in ACCOUNTS if self._one_in(3)] if self._has_managers else []
         return Submit(transactions, self._stream.pick(CALLERS), frozenset(unforced))
 
@@ -133,7 +143,7 @@ class Teller:
         legs = self._one_of(*[self._any_legs] * 12, *[self._newcomer, self._refund] * 2, self._closing)
         tx_id = TxId(f"t{self._count + 1}#2") if self._one_in(60) else self._new_id()  # The next one needs that id.
         labels = self._labels() if self._one_in(6) else ""
-        return self._remember(Transaction(tx_id, tuple(legs), _given(**self._texts(), labels=labels)))
+        return self._remember(Transaction(tx_id, tuple(legs), given(**self._texts(), labels=labels)))
 
     def _again(self, before: Transaction) -> Transaction:
         """Return a transaction with an id that was used before."""
@@ -143,7 +153,7 @@ class Teller:
             attrs.evolve(before, legs=changed),
             attrs.evolve(before, legs=changed),
             attrs.evolve(before, legs=legs[:-1] or legs * 2),
-            attrs.evolve(before, values=_given(**self._texts(), labels=self._labels())),
+            attrs.evolve(before, values=given(**self._texts(), labels=self._labels())),
             attrs.evolve(before, tx_id=before.row_ids[-1], legs=legs[-1:]),
         ]
         return before if self._one_in(2) else self._stream.pick(variants)
@@ -157,7 +167,7 @@ class Teller:
         code = "" if "currency" in leg.values else DEFAULT_CODE
         flag = "sweep" if "up_to" in leg.values else "force"
         change: dict[str, Any] = {"currency": code} if self._one_in(2) else {flag: flag not in leg.values}
-        return attrs.evolve(leg, values=_given(**{**leg.values, **change}))
+        return attrs.evolve(leg, values=given(**{**leg.values, **change}))
 
     def _move(self) -> Move:
         """Draw a batch of plain transfers, which the ledger decides on another path than legs."""
@@ -166,7 +176,7 @@ class Teller:
     def _old_move(self) -> Move:
         """Draw a batch that names no currency, so the old program takes it, too."""
         pairs = [self._stream.shuffled(("a0", "a1", "a2", self._stream.pick(("ax", "y0"))))[:2] for _ in range(4)]
-        legs = [_leg(LegKind.TRANSFER, source, target, self._amount()) for source, target in pairs]
+        legs = [make_leg(LegKind.TRANSFER, source, target, self._amount()) for source, target in pairs]
         return self._batch([(self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg) for leg in legs])
 
     def _batch(self, rows: Sequence[tuple[TxId, Leg]]) -> Move:
@@ -197,17 +207,17 @@ class Teller:
         code = self._currency_of[self._account()]
         if self._one_in(3):
             self._new_codes.append(code := self._new_name("C"))
-            legs.append(_leg(LegKind.CURRENCY, currency=code, exponent=self._stream.below(3)))
+            legs.append(make_leg(LegKind.CURRENCY, currency=code, exponent=self._stream.below(3)))
         self._currency_of[name] = code
         self._new_accounts.append(name)
-        legs.append(_leg(LegKind.OPEN, name, currency=self._named(code), **self._settings()))
+        legs.append(make_leg(LegKind.OPEN, name, currency=self._named(code), **self._settings()))
         return [*legs, self._transfer(target=name) if self._one_in(2) else self._one_of(self._transfer, self._check)]
 
-    def _closing(self) -> list[Leg]:
-        name = self._account()
+    def _closing(self, name: str = "") -> list[Leg]:
+        name = name or self._account()
         sweep = self._plain_transfer(source=name)
         values = {**sweep.values, "up_to": True, "sweep": True}
-        return [attrs.evolve(sweep, amount=BALANCE_MAX, values=values), _leg(LegKind.UPDATE, name, state="closed")]
+        return [attrs.evolve(sweep, amount=BALANCE_MAX, values=values), make_leg(LegKind.UPDATE, name, state="closed")]
 
     def _refund(self) -> list[Leg]:
         """Draw reversals of one transfer, or of two."""
@@ -218,7 +228,7 @@ class Teller:
         source = source or (self._partner(target) if target else self._account())
         target = target or self._partner(source)
         code = self._stream.pick(("", "JPY", "XXX")) if self._one_in(20) else self._currency_of[source]
-        return _leg(LegKind.TRANSFER, source, target, self._amount(), currency=self._named(code))
+        return make_leg(LegKind.TRANSFER, source, target, self._amount(), currency=self._named(code))
 
     def _transfer(self, target: str = "") -> Leg:
         leg = self._plain_transfer(target=target)
@@ -231,14 +241,16 @@ class Teller:
         leg_id, first = self._recent(self._transfers)
         amount = self._stream.pick((first.amount, self._unit, self._unit))
         values = {"currency": first.values.get("currency"), "reverses": leg_id, "force": self._one_in(4)}
-        return _leg(LegKind.TRANSFER, first.target, first.source, amount, **values)
+        return make_leg(LegKind.TRANSFER, first.target, first.source, amount, **values)
 
     def _open(self) -> Leg:
         name = self._account()
         code = self._stream.pick(("", "JPY", *self._new_codes[-2:])) if self._one_in(4) else self._currency_of[name]
         if name in ACCOUNTS and code != ACCOUNTS[name] and self._calls < 20:  # It might keep the wrong currency.
             name = self._new_name("n")
-        return _leg(LegKind.OPEN, name, currency=self._named(code), exist_ok=not self._one_in(4), **self._settings())
+        return make_leg(
+            LegKind.OPEN, name, currency=self._named(code), exist_ok=not self._one_in(4), **self._settings()
+        )
 
     def _update(self) -> Leg:
         name, settings = self._account(), self._settings()
@@ -246,7 +258,7 @@ class Teller:
             settings |= {"floor": NO_FLOOR}
         if self._one_in(8):
             settings["account_labels"] = pack_labels(dict.fromkeys(("tier", *self._many_keys()), ""))
-        return _leg(LegKind.UPDATE, name, **(_given(**settings) or {"state": "open"}))
+        return make_leg(LegKind.UPDATE, name, **(given(**settings) or {"state": "open"}))
 
     def _settings(self) -> dict[str, Any]:
         pick = self._stream.pick
@@ -265,10 +277,12 @@ class Teller:
     def _currency(self) -> Leg:
         if self._one_in(3):
             code = self._stream.pick(("JPY", "USD")) if self._calls > 30 and self._one_in(4) else DEFAULT_CODE
-            return _leg(LegKind.CURRENCY, currency=code, exponent=2, is_default=True)
+            return make_leg(LegKind.CURRENCY, currency=code, exponent=2, is_default=True)
         code = self._stream.pick((*EXPONENTS, *self._new_codes[-3:]))
         is_usual = code in EXPONENTS and not self._one_in(3)
-        return _leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code] if is_usual else self._stream.below(3))
+        return make_leg(
+            LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code] if is_usual else self._stream.below(3)
+        )
 
     # Reads
 
@@ -290,7 +304,7 @@ class Teller:
             "rows": {**condition, "kinds": kinds, "newest_first": self._one_in(2)},
         }
         what = pick((*questions, "transaction", "sums", "rows"))
-        return Ask(what, pick(tuple(READ_MODES.values())), _given(**questions[what]))
+        return Ask(what, pick(tuple(READ_MODES.values())), given(**questions[what]))
 
     # Values
 
@@ -351,10 +365,10 @@ class Teller:
         return self._stream.pick(draws)()
 
 
-def _leg(kind: LegKind, source: str = "", target: str = "", amount: int = 0, **values: Any) -> Leg:
-    return Leg(kind, AccountId(source), AccountId(target), amount, _given(**values))
+def make_leg(kind: LegKind, source: str = "", target: str = "", amount: int = 0, **values: Any) -> Leg:
+    return Leg(kind, AccountId(source), AccountId(target), amount, given(**values))
 
 
-def _given(**values: Any) -> dict[str, Any]:
+def given(**values: Any) -> dict[str, Any]:
     """Leave out the values that a request would not have. A number is a value even if it is 0."""
     return {name: value for name, value in values.items() if value or type(value) is int}

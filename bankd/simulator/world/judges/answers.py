@@ -7,6 +7,7 @@ of waiting calls, in the order of their arrival. It then checks these rules:
 - The answer to a read must equal the bank's at the index that it names. That index must be as fresh as the caller
   asked: no older than what any client knew when the call arrived (linearizable), than the requested index,
   or than the age in the answer.
+- K41: holds and velocity limits are shown as of the node's checked clock, and one wrong clock must not change them.
 - If an answer names the leader of a term, that node must have been elected in it (S2).
 
 B1: an entry does not exceed the size limit, unless it holds a single call.
@@ -30,6 +31,7 @@ from bankd.errors import Code, Refusal
 from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.judges.consensus.commits import Commits
 from bankd.simulator.world.judges.consensus.elections import Elections
+from bankd.simulator.world.judges.read_times import ReadTimes
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.reads import BankAt
@@ -55,6 +57,7 @@ class Answers:
     _bank: Bank
     _commits: Commits
     _states: States
+    _read_times: ReadTimes
     known_index: LogIndex = LogIndex(0)  # the highest index that any client knows
 
     def client_answered(self, request: Request, result: Result | None) -> None:
@@ -90,17 +93,18 @@ class Answers:
             text = f"puts {place} calls of {at - HEAD_BYTES} bytes into one entry, at most {bytes_max}"
             raise node.violation("B1", text)
 
-    def replied(self, node: NodeRecord, replies: Sequence[Reply]) -> None:
+    def replied(self, node: NodeRecord, replies: Sequence[Reply], clock_ns: int) -> None:
+        """A node gave these answers in a turn in which its checked clock showed `clock_ns`."""
         calls = self._calls.of[node.name]
         for reply_to, result in replies:
             waiting = calls.answer(reply_to)
             if waiting is None:
                 raise node.violation("M3", f"answers {reply_to!r}, which was answered or never asked: {result}")
-            wrong = self._check(node, waiting, result)
+            wrong = self._check(node, waiting, result, clock_ns)
             if wrong is not None:
                 raise node.violation(*wrong)
 
-    def _check(self, node: NodeRecord, waiting: WaitingCall, result: Result) -> Wrong:
+    def _check(self, node: NodeRecord, waiting: WaitingCall, result: Result, clock_ns: int) -> Wrong:
         match waiting.call, result:
             case WriteCall(), Refusal(code=code, reason=reason):
                 if waiting.index and code is not Code.UNKNOWN:
@@ -111,7 +115,7 @@ class Answers:
             case WriteCall(), _:
                 return self._check_outcome(node, waiting, result)
             case ReadCall() as call, ReadDone():
-                return self._check_read(node, waiting, call, result)
+                return self._check_read(node, waiting, call, result, clock_ns)
             case DigestCall(), DigestReport():
                 return self._check_digest(node, result)
             case TransferLeadershipCall(), LeadershipMoved(leader_id=leader_id, term=term):
@@ -139,12 +143,17 @@ class Answers:
             return "M3", f"answers command {waiting.place} of entry {index} with {result}, and it is {expected}"
         return None
 
-    def _check_read(self, node: NodeRecord, waiting: WaitingCall, call: ReadCall, result: ReadDone) -> Wrong:
+    def _check_read(
+        self, node: NodeRecord, waiting: WaitingCall, call: ReadCall, result: ReadDone, clock_ns: int
+    ) -> Wrong:
         index = result.answer.index if isinstance(result.answer, SumsFound) else result.index  # a sum takes a while
         if index > node.applied_index:
             return "R1", f"answers as of {index}, having applied {node.applied_index}"
-        if mistake := BankAt(self._bank, index).mistake(call.query, result.answer):
+        if mistake := BankAt(self._bank, index, clock_ns).mistake(call.query, result.answer):
             return "R1", f"answers {call.query} as of {index} with {mistake}"
+        is_ahead = self._read_times.is_ahead(node, clock_ns)
+        if is_ahead and (mistake := BankAt(self._bank, index).mistake(call.query, result.answer)):
+            return "K41", f"answers {call.query} by a time that only one clock has reached, with {mistake}"
         match call.mode:
             case Linearizable() if index < waiting.known_index:
                 return "R1", f"answers as of {index}, and {waiting.known_index} was known to a client when it was asked"

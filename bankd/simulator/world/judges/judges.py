@@ -30,7 +30,9 @@ from bankd.simulator.world.judges.consensus.logs import Logs
 from bankd.simulator.world.judges.consensus.membership import MembershipChanges
 from bankd.simulator.world.judges.consensus.refills import Refills
 from bankd.simulator.world.judges.consensus.sent_messages import SentMessages
+from bankd.simulator.world.judges.expiries import Expiries
 from bankd.simulator.world.judges.progress import Progress
+from bankd.simulator.world.judges.read_times import ReadTimes
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
@@ -60,18 +62,22 @@ class Judges:
         self._membership = MembershipChanges(cluster)
         self._versions = Versions(plan, cluster)
         self._times = Times(plan, cluster)
+        self._read_times = ReadTimes(plan, cluster)
         self._refills = Refills(cluster)
         self._messages = SentMessages(cluster, self._elections, self._refills)
         self._leaders = Leaders(plan)
         self._flow_control = FlowControl(plan)
         self._disks = Disks(cluster, self._logs, self._elections, self._messages, self._refills)
         self._commits = Commits(cluster, self._bank)
+        self._expiries = Expiries(plan, cluster, self._bank, self._commits, self._times)
         history = HistoryFiles(cluster)
         self._states = States(self._bank, history)
         self._snapshots = Snapshots(cluster, self._bank, self._states, history)
         self._log_compaction = LogCompaction(plan, cluster, self._bank)
         self._calls = WaitingCalls(plan, cluster)
-        self._answers = Answers(plan, cluster, self._calls, self._elections, self._bank, self._commits, self._states)
+        self._answers = Answers(
+            plan, cluster, self._calls, self._elections, self._bank, self._commits, self._states, self._read_times
+        )
         self._progress = Progress(plan, cluster)
         self._replicas: dict[NodeId, Replica] = {}
         self.report = Report((), operations=0, unjudged=0)  # the history checkers' report, set by `finish`
@@ -161,8 +167,9 @@ class Judges:
             self._messages.check_stable_index(record, replica.raft.stable_index)
         if effects.persists:
             self._messages.check_reach(record, events, effects.persists)
+        self._read_times.turned(record, events)
         if replies:
-            answers.replied(record, replies)
+            answers.replied(record, replies, replica.clock_ns)
         if replies or took_calls:
             calls.check_counts(record, replica)
         if calls.of[node].waiting:
@@ -197,6 +204,7 @@ class Judges:
             if node.leads and persist.entries:
                 proposed = node.proposals_in(persist.entries)
                 self._versions.proposed(node, proposed)
+                self._expiries.proposed(node, proposed)
                 self._times.proposed(node, proposed)
                 self._answers.proposed(node, proposed)
         self._elections.check_votes(node, persists)
@@ -237,6 +245,7 @@ class Judges:
         self._log_compaction.fault_began(fault)
         self._versions.fault_began(fault)
         self._times.fault_began(now_ns, fault)
+        self._read_times.fault_began(fault)
 
     def bit_flipped(self, now_ns: int, node: NodeId, flip: Flip) -> None:
         self._refills.bit_flipped(node, flip)
@@ -256,6 +265,7 @@ class Judges:
         if self._cluster.can_decide(self._cluster.healthy):
             self._refills.finish()
             self._versions.finish(self._cluster.healthy)
+            self._expiries.finish()
             wiped = {fault.node for fault in self._plan.faults if isinstance(fault, Wipe)}
             outside = {node.name for node in running if node.lost and node.name in wiped}
             self._progress.finish([node for node in running if node.name in members - outside])

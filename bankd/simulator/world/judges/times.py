@@ -34,9 +34,11 @@ class Times:
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
         self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}
+        self._slowest = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # these never jump ahead
         drift_ppm = max(abs(plan.traits_of(node).drift_ppm) for node in plan.nodes)
         self._timeout_ns = plan.product.election_timeout_ns
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
+        self._near_ns = NEAR_NS + self._round_trip_ns_max
         self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)
         # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
         self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
@@ -50,6 +52,7 @@ class Times:
     def fault_began(self, now_ns: int, fault: Fault) -> None:
         if isinstance(fault, ClockJump):
             self._clocks[fault.node].jump(fault.by_ns)
+            self._slowest[fault.node].jump(min(fault.by_ns, 0))
             self._jumped_ns[fault.node] = now_ns
             if abs(fault.by_ns) >= AGREE_NS:
                 self._waits_from_ns[fault.node] = self._clocks[fault.node].monotonic_ns(now_ns)
@@ -71,16 +74,37 @@ class Times:
         """A leader wrote these entries."""
         for entry in entries:
             time_ns = decode_batch(entry.body).time_ns
-            if self._all_tell and node.log.newest.index < entry.index:
+            if self._is_judged(node, entry):
                 self._check(node, entry, time_ns)
             self._latest_ns = max(self._latest_ns, time_ns)
+
+    def latest_allowed_ns(self, node: NodeRecord, entry: Entry) -> int | None:
+        """Return the latest time that a leader may give to its next entry, or None if any time is allowed."""
+        if not self._is_judged(node, entry) or not (agreeing := self._agreeing(node)):
+            return None
+        return max(min(agreeing.values()) + self._near_ns, self._latest_ns + 1)
+
+    def earliest_allowed_ns(self, node: NodeRecord) -> int:
+        """Return the earliest time that a leader who hears all running nodes may use now.
+
+        Without a majority that agrees, that is the earliest clock, as it would be after only its jumps back.
+        """
+        walls = self._steady_walls()
+        running = {one.name for one in self._cluster.running}
+        agreeing = _agreeing(node, {name: walls[name] for name in walls if name in running}, self._agree_ns)
+        if agreeing and self._all_tell:
+            return min(agreeing.values()) - self._near_ns
+        return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
+
+    def _is_judged(self, node: NodeRecord, entry: Entry) -> bool:
+        return self._all_tell and node.log.newest.index < entry.index
 
     def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
         agreeing = self._agreeing(node)
         if not agreeing:
             return
         ahead_ns = time_ns - min(agreeing.values())
-        if abs(ahead_ns) <= NEAR_NS + self._round_trip_ns_max:
+        if abs(ahead_ns) <= self._near_ns:
             return
         if ahead_ns > 0 and time_ns <= self._latest_ns + 1:
             return
@@ -90,18 +114,16 @@ class Times:
         raise node.violation("K15", f"dates entry {entry.index} {how} the clocks of {', '.join(agreeing)}")
 
     def _agreeing(self, node: NodeRecord) -> dict[NodeId, int]:
-        """Return the wall clocks of a quorum that has agreed for a while, or nothing if there is none."""
+        return _agreeing(node, self._steady_walls(), self._agree_ns)
+
+    def _steady_walls(self) -> dict[NodeId, int]:
+        """Return the wall clocks that have not jumped for a while."""
         now_ns = self._cluster.now_ns
-        walls = {
+        return {
             name: clock.wall_ns(now_ns)
             for name, clock in self._clocks.items()
             if name not in self._jumped_ns or now_ns - self._jumped_ns[name] > self._window_ns
         }
-        for earliest_ns in walls.values():
-            group = {name: wall_ns for name, wall_ns in walls.items() if 0 <= wall_ns - earliest_ns <= self._agree_ns}
-            if is_quorum(node.log.newest.members, group):
-                return group
-        return {}
 
     def _has_heard(self, node: NodeRecord, agreeing: dict[NodeId, int]) -> bool:
         """Whether the leader knows a quorum of these clocks.
@@ -118,3 +140,12 @@ class Times:
 
     def _monotonic_ns(self, node: NodeRecord) -> int:
         return self._clocks[node.name].monotonic_ns(self._cluster.now_ns)
+
+
+def _agreeing(node: NodeRecord, walls: dict[NodeId, int], agree_ns: int) -> dict[NodeId, int]:
+    """Return those of the wall clocks that agree and are a quorum for this node, or nothing if there are none."""
+    for earliest_ns in walls.values():
+        group = {name: wall_ns for name, wall_ns in walls.items() if 0 <= wall_ns - earliest_ns <= agree_ns}
+        if is_quorum(node.log.newest.members, group):
+            return group
+    return {}

@@ -22,8 +22,8 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.errors import UnknownEntryVersion
 from bankd.simulator.world.judges.log_records import configuration_in
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.judges.state.bank import COLUMNS_SINCE, TRANSACTIONS_SINCE
-from bankd.simulator.world.plans.plan import Downgrade, Fault, Plan, Upgrade
+from bankd.simulator.world.judges.state.bank import COLUMNS_SINCE
+from bankd.simulator.world.plans.plan import Downgrade, Fault, Plan, Upgrade, first_version_with
 from bankd.types import LogIndex, NodeId, TimeNs
 from bankd.wire.entries import decode_batch, encode_batch_head
 
@@ -143,5 +143,5 @@ def _version_needed(entry: Entry) -> int:
         if isinstance(command, SubmitTransfers):
             needed += [COLUMNS_SINCE[name] for name in command.optional]
         elif isinstance(command, SubmitTransactions):
-            needed.append(TRANSACTIONS_SINCE)
+            needed += map(first_version_with, command.transactions)
     return max(needed)

@@ -9,7 +9,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
+from bankd.core.velocity import NO_LIMITS, unpack_limits
+from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE, PERIODS_SINCE, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Open
 from bankd.simulator.world.clocks import DAY_NS
 from bankd.simulator.world.plans.plan import DISK_OPERATIONS, Ask, FailingDisk, LinkFault, Move, OlderCopy, Plan, Submit
@@ -22,7 +23,7 @@ CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
-OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE - 1)
+OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE - 1, HOLDS_SINCE - 1, PERIODS_SINCE - 1)
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
     "segment_bytes": (4 << 10, 1 << 30),
@@ -45,9 +46,11 @@ def _broken_rules(plan: Plan) -> Iterator[str]:
     if not 0 <= plan.clients <= CLIENTS_MAX:
         yield f"clients: 0 to {CLIENTS_MAX}, not {plan.clients}"
     if plan.old_version not in OLD_VERSIONS:
-        yield f"old-version: {' or '.join(map(str, OLD_VERSIONS))}, as released, not {plan.old_version}"
+        yield f"old-version: {', '.join(map(str, OLD_VERSIONS[:-1]))} or {OLD_VERSIONS[-1]}, not {plan.old_version}"
     if not 0 < plan.safety_ns <= DAY_NS:
         yield "safety: longer than 0s, and a day at most"
+    if not 0 <= plan.idle_ns <= DAY_NS:
+        yield "idle: 0s to a day"
     for kind in ("product", "limits", "network", "disk"):
         yield from _numbers(kind, getattr(plan, kind))
     for node, traits in zip(plan.nodes, plan.traits, strict=False):
@@ -119,6 +122,8 @@ def _operations(plan: Plan) -> Iterator[str]:
                 yield from (f"{name}: {broken}" for broken in _transactions(submit))
             case Ask(values={"kinds": kinds}) if not set(kinds.split(",")) <= set(LegKind):
                 yield f"{name}: kinds of rows with commas between them ({', '.join(LegKind)}), not {kinds!r}"
+            case Ask(values={"limit": limit}) if not 0 <= limit < 2**32:
+                yield f"{name}: a limit that is no unsigned 32-bit number"
 
 
 def _transactions(submit: Submit) -> Iterator[str]:
@@ -127,7 +132,11 @@ def _transactions(submit: Submit) -> Iterator[str]:
         yield "a submit of no transactions"
     for leg in (leg for transaction in submit.transactions for leg in transaction.legs):
         numbers = [leg.amount, *(value for value in leg.values.values() if isinstance(value, int))]
+        limits = unpack_limits(leg.values.get("velocity", NO_LIMITS))
+        numbers += [figure or 0 for limit in limits for figure in (limit.amount, limit.count)]
         if not all(BALANCE_MIN <= number <= BALANCE_MAX for number in numbers):
             yield "an amount or a bound that is no 64-bit number"
         if not 0 <= leg.values.get("exponent", 0) < 2**32:
             yield "an exponent that is no unsigned 32-bit number"
+        if leg.values.get("expires_in_ms", 0) < 0:
+            yield "an expires_in_ms that is negative"

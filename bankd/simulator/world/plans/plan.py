@@ -16,9 +16,15 @@ import attrs
 
 from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.filed import FILE_ROWS
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
+from bankd.core.versions import (
+    CLUSTER_VERSION_FIRST,
+    CLUSTER_VERSION_NEWEST,
+    HOLDS_SINCE,
+    PERIODS_SINCE,
+    TRANSACTIONS_SINCE,
+)
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale, TxId
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LegKind, LogIndex, NodeId, ReadMode, Stale, TxId
 
 Link = tuple[NodeId, NodeId]  # A link is named by its sender and its receiver.
 # These disk operations can be made to fail.
@@ -288,6 +294,15 @@ class Submit:
     unforced: frozenset[AccountId] = frozenset()
 
 
+def first_version_with(transaction: Transaction) -> int:
+    """Return the first cluster version that has all the legs of a transaction."""
+    if any(leg.kind is LegKind.CLOSE_PERIOD for leg in transaction.legs):
+        return PERIODS_SINCE
+    kinds = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
+    is_later = any(leg.kind in kinds or "velocity" in leg.values for leg in transaction.legs)
+    return HOLDS_SINCE if is_later else TRANSACTIONS_SINCE
+
+
 @attrs.frozen
 class Ask:
     """A read that histories do not record. `transaction_text.QUESTIONS` has the values that each `question` takes."""
@@ -344,6 +359,7 @@ class Plan:
     joining: frozenset[NodeId] = frozenset()
     upgraded: frozenset[NodeId] = frozenset()
     old_version: int = CLUSTER_VERSION_FIRST
+    idle_ns: int = 0  # After the last call, the cluster runs this much longer. Holds must expire meanwhile (K40).
 
     def version_of(self, node: NodeId) -> int:
         """Return the newest cluster version that a node reads at the beginning."""

@@ -9,13 +9,14 @@ after them. So a simpler plan is otherwise the same run. No number grows, so the
 plan.
 """
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
 from bankd.core.ledger.commands import Transaction
+from bankd.core.velocity import pack_limits, unpack_limits
 from bankd.simulator.world.plans.plan import Link, Move, Plan, ProductOptions, Submit
 from bankd.types import LegKind, NodeId
 
@@ -146,7 +147,7 @@ def with_defaults(plan: Any) -> Iterator[Any]:
     The limits for delays and syncs follow from the election timeout, so the timeout changes only together with them.
     """
     calm = {name: calmed(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
-    calm |= {"traits": ()} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
+    calm |= {"traits": (), "idle_ns": 0} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
     yield attrs.evolve(plan, **calm, **({"product": ProductOptions()} if isinstance(plan, Plan) else {}))
     yield from (attrs.evolve(plan, **{name: value}) for name, value in calm.items())
 
@@ -207,15 +208,22 @@ def simpler_submits(submit: Submit) -> Iterator[Submit]:
 
 
 def simpler_transactions(transaction: Transaction) -> Iterator[Transaction]:
-    """Yield transactions with fewer legs, without their own values, or with a leg that lacks one value."""
+    """Yield transactions with fewer legs, without their own values, or with a leg that has fewer values or limits."""
     legs = transaction.legs
     yield from (attrs.evolve(transaction, legs=fewer) for fewer in parts(legs))
     if transaction.values:
         yield Transaction(transaction.tx_id, legs)
     for place, leg in enumerate(legs):
-        for name in leg.values if leg.kind is not LegKind.CURRENCY else ():
-            one = attrs.evolve(leg, values={other: value for other, value in leg.values.items() if other != name})
+        for values in simpler_values(leg.values) if leg.kind is not LegKind.CURRENCY else ():
+            one = attrs.evolve(leg, values=values)
             yield attrs.evolve(transaction, legs=(*legs[:place], one, *legs[place + 1 :]))
+
+
+def simpler_values(values: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    for name in values:
+        yield {other: value for other, value in values.items() if other != name}
+    if "velocity" in values:
+        yield from ({**values, "velocity": pack_limits(fewer)} for fewer in parts(unpack_limits(values["velocity"])))
 
 
 def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:

@@ -14,8 +14,8 @@
 
 `#` begins a comment. Faults and calls are written in the order of their times; lines of one kind keep the order of the
 plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the
-same run when a default changes. Only `old-version` is left out if it is the first one. What a text leaves out has its
-default.
+same run when a default changes. Only `old-version` and `idle` are left out if they have their defaults. What a text
+leaves out has its default.
 
 The word of a fault and its fields follow from its class (`words`), so a new fault needs nothing here. Plans of gossip
 clusters are written in the same way (`gossip/plan.py`).
@@ -92,7 +92,7 @@ class PlanFormat(Generic[P]):
 
     def _line(self, word: str, value: object) -> str:
         match value:
-            case int() if value == self.fields[self.lines[word]].default and word == "old-version":
+            case int() if value == self.fields[self.lines[word]].default and word in ("old-version", "idle"):
                 return ""
             case int():
                 return f"{word} {words.number(self.lines[word], value)}"
@@ -333,6 +333,7 @@ FORMAT: Final = PlanFormat(
         "old-version": "old_version",
         "clients": "clients",
         "safety": "safety_ns",
+        "idle": "idle_ns",
         "product": "product",
         "limits": "limits",
         "network": "network",

@@ -1,46 +1,66 @@
 """Write the calls with transactions, and the reads that came with them, as words of a plan, and read them back.
 
     submit caller=ann tx t7 memo=rent transfer a1 a2 500 up_to update a2 floor=-5 account_labels.tier=gold tx t8 ...
+    submit tx h1 hold a1 a2 5 expires_in_ms=20 tx c1 capture a1 a2 0 hold=h1 rest tx u1 update a1 velocity=out,day,0,9,
     ask sums stale prefix=a system
 
 Each part of a call begins with its kind and the words that it always has. Its other values follow under the names that
 they have in proto/ledger.proto: a switch by its name alone, each label as `name.KEY=VALUE`, the rest as `name=VALUE`.
+Velocity limits are as rows store them: `none`, or each as DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
 """
 
+import re
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, Leg, Transaction
 from bankd.simulator.world.plans import words
 from bankd.simulator.world.plans.plan import Submit
 from bankd.simulator.world.plans.words import WordInvalid, one_of
 from bankd.types import AccountId, LegKind, TxId
 
-SWITCHES: Final = ("up_to", "sweep", "force", "exist_ok", "is_default", "system", "newest_first")
-NUMBERS: Final = ("floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent")
+SWITCHES: Final = (
+    "up_to", "sweep", "force", "exist_ok", "is_default", "rest", "keep_open", "never_expires", "system", "newest_first",
+)  # fmt: skip
+NUMBERS: Final = (
+    "floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent", "expires_in_ms",
+    "limit",
+)  # fmt: skip
+LIMIT: Final = r"(out|in),(day|week|month),-?[0-9]{1,9}(,[0-9]{0,19}){2}"
+LIMITS: Final = re.compile(rf"none|{LIMIT}(;{LIMIT})*")
 LABELS: Final = ("labels", "account_labels")
 
 TEXTS: Final = ("memo", "reference", "value_date")
-SETTINGS: Final = ("floor", "ceiling", "state", "account_labels")
+SETTINGS: Final = ("floor", "ceiling", "state", "account_labels", "velocity")
+PAYMENT: Final = ("SOURCE", "TARGET", "AMOUNT")
 # For each part of a call: the words that it always has, and the values that it may have.
 PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
     "tx": (("TX-ID",), (*TEXTS, "labels")),
-    "transfer": (("SOURCE", "TARGET", "AMOUNT"), ("currency", "reverses", "up_to", "sweep", "force", *TEXTS)),
+    "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", *TEXTS)),
+    "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", *TEXTS)),
+    "capture": (PAYMENT, ("currency", "hold", "rest", "keep_open", "force", *TEXTS)),
+    "release": (PAYMENT, ("currency", "hold", "rest", *TEXTS)),
     "open": (("ACCOUNT",), ("currency", *SETTINGS, "exist_ok", *TEXTS)),
     "update": (("ACCOUNT",), (*SETTINGS, *TEXTS)),
     "check": (("ACCOUNT",), ("balance_min", "balance_max", "available_min", "available_max", *TEXTS)),
     "currency": (("CODE",), ("exponent", "is_default", *TEXTS)),
+    "close_period": (("LAST-DAY",), TEXTS),
 }
+# These legs have no account. Their first word is this value.
+FIRST_VALUES: Final = {LegKind.CURRENCY: "currency", LegKind.CLOSE_PERIOD: "last_day"}
 # The values that each question of `ask` may have.
 QUESTIONS: Final[Mapping[str, Sequence[str]]] = {
     "transaction": ("tx_id",),
     "currencies": (),
+    "periods": (),
     "account": ("account",),
     "accounts": ("prefix", "labels", "system"),
     "sums": ("prefix", "labels", "system"),
     "rows": ("kinds", "reference", "value_date_min", "value_date_max", "newest_first"),
+    "hold": ("hold",),
+    "holds": ("account", "after", "limit"),
 }
 
 
@@ -52,8 +72,8 @@ def submit_words(submit: Submit) -> Iterator[str]:
         for leg in transaction.legs:
             values = dict(leg.values)
             yield leg.kind.value
-            yield words.name(values.pop("currency") if leg.kind is LegKind.CURRENCY else leg.source)
-            yield from (words.name(leg.target), str(leg.amount)) if leg.kind is LegKind.TRANSFER else ()
+            yield words.name(values.pop(FIRST_VALUES[leg.kind]) if leg.kind in FIRST_VALUES else leg.source)
+            yield from (words.name(leg.target), str(leg.amount)) if leg.kind in WITH_TWO_ACCOUNTS else ()
             yield from value_words(values)
 
 
@@ -97,10 +117,10 @@ def _until_next_part(rest: deque[str]) -> list[str]:
 
 
 def _leg(kind: LegKind, fixed: Sequence[str], values: dict[str, Any]) -> Leg:
-    if kind is LegKind.TRANSFER:
+    if kind in WITH_TWO_ACCOUNTS:
         return Leg(kind, AccountId(fixed[0]), AccountId(fixed[1]), words.read_count(fixed[2]), values)
-    if kind is LegKind.CURRENCY:
-        return Leg(kind, values={"currency": fixed[0], **values})
+    if kind in FIRST_VALUES:
+        return Leg(kind, values={FIRST_VALUES[kind]: fixed[0], **values})
     return Leg(kind, AccountId(fixed[0]), values=values)
 
 
@@ -115,6 +135,8 @@ def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict
         if (bool(dot), bool(equals)) != (name in LABELS, name not in SWITCHES) or (equals and not text):
             form = name if name in SWITCHES else f"{name}.KEY=VALUE" if name in LABELS else f"{name}=VALUE"
             raise WordInvalid(f"{word!r} does not have the form {form}")
+        if name == "velocity" and LIMITS.fullmatch(text) is None:
+            raise WordInvalid(f"{text!r} is neither none nor limits such as out,day,0,500,;in,week,-60,,3")
         if name in LABELS:
             values.setdefault(name, {})[words.read_name(key)] = words.read_name(text)
         else:

@@ -30,10 +30,14 @@ from tests.simulator.world.plans.test_text import EVERY_LINE
     ("move tx-17 a1 a2 500", "move", "client 2 at 0.3s: a move of no rows"),
     ("move tx-17 a1 a2 500", "move tx-17 a1 a2 9223372036854775808",
      "client 2 at 0.3s: an amount that is no 64-bit number"),
-    ("old-version 6", "old-version 5", "old-version: 1 or 6, as released, not 5"),
+    ("old-version 6", "old-version 5", "old-version: 1, 6, 7 or 8, not 5"),
+    ("idle 10s", "idle -1s", "idle: 0s to a day"),
+    ("expires_in_ms=250", "expires_in_ms=-1", "client 1 at 23.5s: an expires_in_ms that is negative"),
+    ("out,day,0,500,", "out,day,0,9999999999999999999,", "client 1 at 23.5s: an amount or a bound that is no 64-bit"),
+    ("limit=2", "limit=-2", "client 2 at 23.6s: a limit that is no unsigned 32-bit number"),
     ("floor=-5", "floor=-9223372036854775809", "client 1 at 25s: an amount or a bound that is no 64-bit number"),
     ("exponent=0", "exponent=-1", "client 1 at 25s: an exponent that is no unsigned 32-bit number"),
-    ("sums stale prefix=y labels.tier=gold", "rows stale kinds=open,hold", "client 2 at 27s: kinds of rows with"),
+    ("sums stale prefix=y labels.tier=gold", "rows stale kinds=open,loan", "client 2 at 27s: kinds of rows with"),
     ("at 7s client", "at 41s client", "client 1 at 41s: it never calls, the calls end at 40s"),
     ("stays-down n3", "stays-down n2 n3", "stays-down: less than half of the 3 first members, not 2"),
 ])  # fmt: skip
@@ -43,7 +47,7 @@ def test_plan_that_makes_no_sense_is_refused(line, changed, said):
         checked(loads(EVERY_LINE.replace(line, changed)))
 
 
-@pytest.mark.parametrize("seed", [0, 20_003, *long([*range(1, 40), *range(20_004, 20_012)])])
+@pytest.mark.parametrize("seed", [0, 20_003, *long([*range(1, 40), *range(20_004, 20_012), *range(30_000, 30_012)])])
 def test_what_a_seed_draws_is_in_order_also_as_text(seed):
     plan = draw(seed)
     assert checked(loads(dumps(plan))) == plan

@@ -39,6 +39,7 @@ upgraded n1
 old-version 6
 clients 3
 safety 40s
+idle 10s
 product heartbeat=100ms election_timeout=1s segment_bytes=65536 waiting_calls_max=1000 snapshot_every=100000 snapshot_every_bytes=67108864
 limits entry_bytes_max=1048576 append_bytes_max=1048576 inflight_messages_max=64 inflight_bytes_max=16777216 uncommitted_bytes_max=67108864 reads_waiting_max=1024 snapshot_chunk_bytes=524288 history_file_rows=262144 snapshot_rows=262144
 network delay_min=100us delay_max=5ms loss_max=0ppm duplicate_max=0ppm reorder_max=0ppm
@@ -67,6 +68,9 @@ at 20s for 10s remove-node n2
 at 21s for 100ms upgrade n2
 at 22s for 100ms downgrade n1
 at 23s for 10s raise-version
+at 23.5s client 1 submit tx h-1 hold a1 a2 9 expires_in_ms=250 tx c-1 capture a1 a2 4 hold=h-1 keep_open release a1 a2 0 hold=h-1 rest update a1 velocity=in,week,-60,,3;out,day,0,500,
+at 23.6s client 2 ask holds stale account=a1 limit=2
+at 23.7s client 1 submit tx end close_period 2023-10-31 tx late transfer a1 a2 1 value_date=2023-10-31
 at 24s client 1 move tx-20 a1 a2 3 memo=rent reference=7 tx-21 a2 a1 4 reverses=tx-20
 at 25s client 1 submit caller=ann unforced=a2 tx t-22 labels.till=7 currency JPY exponent=0 open y1 currency=JPY floor=-5 tx t-23 transfer a1 a2 9 up_to check a1 balance_max=0 update a1 state=closed
 at 26s client 2 move caller=bob tx-24 y1 y2 5 currency=JPY
@@ -166,6 +170,7 @@ LABELS = st.dictionaries(TEXTS, TEXTS, min_size=1, max_size=2).map(pack_labels)
 LEGS = (
     st.builds(Leg, st.just(LegKind.TRANSFER), TEXTS, TEXTS, NUMBERS, some_of(force=st.just(True), reverses=TEXTS))
     | st.builds(Leg, st.just(LegKind.UPDATE), TEXTS, values=some_of(floor=NUMBERS, account_labels=LABELS))
+    | st.builds(Leg, st.just(LegKind.CAPTURE), TEXTS, TEXTS, NUMBERS, some_of(hold=TEXTS, rest=st.just(True)))
     | st.builds(currency, TEXTS, NUMBERS)
 )
 TRANSACTIONS = st.builds(Transaction, TEXTS, st.lists(LEGS, max_size=2).map(tuple), some_of(memo=TEXTS))
@@ -183,6 +188,7 @@ PLANS = st.builds(
     nodes=st.just(NODES),
     clients=NUMBERS,
     safety_ns=NUMBERS,
+    idle_ns=NUMBERS,
     product=values(plans.ProductOptions),
     limits=values(plans.Limits),
     network=values(plans.NetworkOdds),
@@ -239,6 +245,7 @@ WRONG = [
     ("at 1s client 1 submit tx t check a floor=5", "check takes no 'floor' (one of balance_min,"),
     ("at 1s client 1 submit tx t open a floor=5 floor=6", "open takes no second 'floor'"),
     ("at 1s client 1 submit tx t labels=x", "'labels=x' does not have the form labels.KEY=VALUE"),
+    ("at 1s client 1 submit tx t open a velocity=out,year,0,5,", "'out,year,0,5,' is neither none nor limits such as"),
     ("at 1s client 1 ask sums stale system=1", "'system=1' does not have the form system"),
     ("at 1s client 1 ask all stale", "the words of the call are: ask transaction|currencies|"),
     ("at 1s client 1 open a1", "the words of the call are: open ACCOUNT BALANCE [REQUEST-ID]"),

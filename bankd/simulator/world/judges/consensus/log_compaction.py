@@ -22,7 +22,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.filed import FILE_ROWS, RowKind
 from bankd.core.raft.messages import AppendResponse, SnapshotRequest
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects
@@ -134,16 +134,21 @@ class LogCompaction:
     def _passes_step(self, index: int) -> bool:
         """Whether this entry is a milestone for history files.
 
-        It is one if it takes the count of entries, transfers or requests to the next multiple of that count's step.
+        It is one if it takes a count to the next multiple of that count's step: that of entries, of transfers, of
+        requests, or of opened accounts and of holds that were placed or have ended.
         """
-        rows, times = self._snapshot_rows, self._bank.counts[index][2] // self._snapshot_rows + 1
+        rows, counts = self._snapshot_rows, self._bank.counts[index]
+        times = (counts.accounts + counts.holds_open) // rows + 1
         before, after = (self._counts(LogIndex(at)) for at in (index - 1, index))
-        steps = max(1, rows // ENTRY_ROWS) * times, rows * times, rows * times
+        steps = max(1, rows // ENTRY_ROWS) * times, rows * times, rows * times, max(rows, FILE_ROWS)
         return any(now // step > then // step for then, now, step in zip(before, after, steps, strict=True))
 
-    def _counts(self, index: LogIndex) -> tuple[int, int, int]:
-        has_files = index > 0 and self._cluster.chain.configuration_at(index).members.version >= HISTORY_SINCE
-        return (index, *self._bank.counts[index][:2]) if has_files else (0, 0, 0)
+    def _counts(self, index: LogIndex) -> tuple[int, int, int, int]:
+        if index == 0 or self._cluster.chain.configuration_at(index).members.version < HISTORY_SINCE:
+            return 0, 0, 0, 0
+        counts = self._bank.counts[index]
+        holds_ended = counts.holds_placed - counts.holds_open
+        return index, counts.rows, counts.requests, counts.accounts + counts.holds_placed + holds_ended
 
     def _check_begun(
         self, node: NodeRecord, process: ProcessSnapshots, events: Sequence[Event], index: LogIndex

@@ -5,20 +5,21 @@ shares types with the ledger, and the encoding of commands with the wire format,
 committed entries (`commits`). It keeps old states, because nodes that lag answer from them (`reads`).
 
 A transfer is a transaction with one leg. The legs of a transaction run on a copy of the books (`books`), and the bank
-keeps the copy only if none of them is refused.
+keeps the copy only if none of them is refused. Before its commands, an entry ends the holds that are due (K40).
 
 K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has none
 of the later fields, whatever its client sent.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
-from typing import Any, Final, Generic, TypeVar
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 import attrs
 
 from bankd.core.ledger.commands import (
     AccountCreated,
+    Closing,
     Command,
     CreateAccount,
     Leg,
@@ -35,9 +36,10 @@ from bankd.core.ledger.commands import (
     TransfersDone,
 )
 from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.velocity import pack_use
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.simulator.world.judges.records import Violation
-from bankd.simulator.world.judges.state.books import Account, Books, Currencies, Decision, Place
+from bankd.simulator.world.judges.state.books import Account, Books, Currencies, Decision, Hold, Place
 from bankd.simulator.world.judges.state.validity import broken_rule, is_customer, is_id
 from bankd.types import (
     BALANCE_MAX,
@@ -51,11 +53,11 @@ from bankd.types import (
     LogIndex,
     Reason,
     TimeNs,
+    TransferStatus,
     TxId,
 )
 from bankd.wire.entries import decode_batch, decode_configuration, encode_configuration
 
-TRANSACTIONS_SINCE: Final = 7
 # The cluster version that brought each column of a batch of transfers.
 COLUMNS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4, "currency": 7, "caller": 7}
 OTHER_LEG_REFUSED: Final = Decision(Reason.OTHER_LEG_REFUSED)
@@ -83,11 +85,26 @@ class Timeline(Generic[T]):
 class Row:
     """A row of the history. Its record lacks what depends on the time of a read: the currency, and later reversals."""
 
-    sent: Leg
     record: TransferRecord
     currency: str  # of its amounts
+
+
+@attrs.frozen
+class SentRow(Row):
+    """A row that a client asked for. Only expiries are not."""
+
+    sent: Leg
     done: TransactionDone  # the outcome of its transaction
     ids: Sequence[TxId]  # of all rows of its transaction
+
+
+class Counts(NamedTuple):
+    rows: int = 0
+    requests: int = 0
+    accounts: int = 0
+    holds_open: int = 0
+    holds_placed: int = 0
+    holds_due: int = 0
 
 
 class Bank:
@@ -102,13 +119,25 @@ class Bank:
         self.accounts = {OPENING_ACCOUNT: Timeline([LogIndex(0)], [opening])}
         self.currencies = Timeline([LogIndex(0)], [Currencies()])
         self.created: set[AccountId] = set()  # the accounts that `CreateAccount` opened
-        self.rows: dict[TxId, Row] = {}
+        self.times = Timeline([LogIndex(0)], [self.time_ns])
+        self.history: list[Row] = []
+        self.rows: dict[TxId, SentRow] = {}
+        self.hold_rows: dict[TxId, list[Row]] = {}  # by the id of a hold: its own row, and those that changed it
+        self._holds_placed = 0
         self.reversals: dict[str, list[TransferRecord]] = {}  # by the id of the transfer that they reversed
         self.commands_bytes = [0]  # by index: in all entries up to there
-        self.counts = [(0, 0, 0)]  # by index: the numbers of rows, requests and accounts
+        self.counts = [Counts()]  # by index
         # Each configuration: its index, its body as it was written, and its body with the cluster version added.
         self._configurations: list[tuple[LogIndex, bytes, bytes]] = []
         self._requests: dict[TxId, tuple[AccountId, int, AccountCreated]] = {}
+
+    @property
+    def open_holds(self) -> Mapping[TxId, Hold]:
+        return self._books.holds
+
+    @property
+    def closings(self) -> Sequence[Closing]:
+        return self._books.closings
 
     def apply(self, entry: Entry) -> None:
         """Apply the next committed entry. Raises UnknownEntryVersion, as every node would (K14)."""
@@ -119,7 +148,9 @@ class Bank:
             self._configurations.append((entry.index, entry.body, self._with_version(entry.body)))
         if entry.type is EntryType.COMMANDS:
             self._apply_commands(entry)
-        self.counts.append((len(self.rows), len(self._requests), len(self.accounts) - 1))
+        numbers = (len(self.history), len(self._requests), len(self.accounts) - 1)
+        holds_due = sum(hold.is_due(self.time_ns) for hold in self.open_holds.values())
+        self.counts.append(Counts(*numbers, len(self.open_holds), self._holds_placed, holds_due))
 
     def _apply_commands(self, entry: Entry) -> None:
         batch = decode_batch(entry.body)
@@ -127,11 +158,32 @@ class Bank:
             raise Violation("K15", f"entry {entry.index} is stamped {batch.time_ns}, not after {self.time_ns}")
         self.time_ns, self._version = batch.time_ns, batch.version
         touched = self.touched[entry.index] = set()
+        self.times.set(entry.index, self.time_ns)
+        self._expire()
         self.outcomes[entry.index] = [self._decide(command) for command in batch.commands]
         touched.discard(AccountId(""))
         for name in sorted(touched & self._books.accounts.keys()):
             self.accounts.setdefault(name, Timeline()).set(entry.index, self._books.accounts[name])
         self.currencies.set(entry.index, self._books.currencies)
+
+    def _expire(self) -> None:
+        for hold_id, hold in self._books.expire(self.time_ns).items():
+            values = {"kind": "expire", "hold": hold_id, "held": 0, "released": hold.held}
+            fields = (TxId(""), hold.source, hold.target, 0, TransferStatus.COMMITTED_OK)
+            record = TransferRecord(*fields, self.applied_index, self.time_ns, optional=values)
+            self._append(Row(record, self._books.accounts[hold.source].currency))
+            self.touched[self.applied_index] |= {hold.source, hold.target}
+
+    def _append(self, row: Row) -> None:
+        record = row.record
+        self.history.append(row)
+        if record.kind is LegKind.HOLD:
+            self.hold_rows[record.tx_id] = [row]
+            self._holds_placed += bool(record.optional.get("held"))
+        elif record.reason is Reason.OK and "hold" in record.optional:
+            self.hold_rows[record.optional["hold"]].append(row)
+        elif record.reason is Reason.OK and record.reverses:
+            self.reversals.setdefault(record.reverses, []).append(record)
 
     def configurations(self, index: LogIndex) -> tuple[bytes, bytes]:
         """Return the newest configuration up to `index` in two forms: as it was written, and with the cluster version.
@@ -210,11 +262,12 @@ class Bank:
             decision = decisions[leg_id] = books.run(leg_id, sent[leg_id], place)
             if decision.reason is not Reason.OK:
                 done = TransactionDone(decision.reason, *place[:2], number, decision.available, decision.missing)
+                done = attrs.evolve(done, exceeded=decision.exceeded)
                 self._record(sent, dict.fromkeys(sent, OTHER_LEG_REFUSED) | {leg_id: decision}, done, caller)
                 return done
         self._books = books
-        has_up_to = any(leg.values.get("up_to") for leg in transaction.legs)
-        amounts = tuple(decision.moved for decision in decisions.values()) if has_up_to else ()
+        has_open_amount = any(leg.values.get("up_to") or leg.values.get("rest") for leg in transaction.legs)
+        amounts = tuple(decision.amount for decision in decisions.values()) if has_open_amount else ()
         done = TransactionDone(Reason.OK, *place[:2], amounts=amounts)
         self._record(sent, {transaction.tx_id: Decision(Reason.OK)} | decisions, done, caller)
         return done
@@ -228,9 +281,8 @@ class Bank:
             currency = leg.values.get("currency", "")
             if leg.kind in (LegKind.UPDATE, LegKind.CHECK) and leg.source in self._books.accounts:
                 currency = self._books.accounts[leg.source].currency
-            self.rows[row_id] = Row(leg, record, currency, done, ids)
-            if record.reverses and record.reason is Reason.OK:
-                self.reversals.setdefault(record.reverses, []).append(record)
+            self.rows[row_id] = SentRow(record, currency, leg, done, ids)
+            self._append(self.rows[row_id])
 
     def _repeat(self, sent: dict[TxId, Leg]) -> TransactionDone:
         """Return the outcome of a transaction one of whose ids is taken. A conflict names the first row with one."""
@@ -301,10 +353,19 @@ def rows_sent(transaction: Transaction) -> dict[TxId, Leg]:
 def _record_of(row_id: TxId, leg: Leg, decision: Decision, done: TransactionDone, caller: str) -> TransferRecord:
     reason, values, kind, amount = decision.reason, dict(leg.values), leg.kind, leg.amount
     values.pop("currency", None)
-    if values.get("up_to"):
+    moves_money = kind in (LegKind.TRANSFER, LegKind.CAPTURE)
+    if values.get("up_to") or (leg.amount and not moves_money):
         values["asked"] = leg.amount
-        if reason is Reason.OK:
-            kind, amount = kind if decision.moved else LegKind.EMPTY, decision.moved
+    if not moves_money:
+        amount = 0
+    elif reason is Reason.OK:
+        kind, amount = kind if decision.amount else LegKind.EMPTY, decision.amount
+    if reason is Reason.OK and kind in (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE):
+        values["held"] = decision.held
+    if decision.released:
+        values["released"] = decision.released
+    if decision.exceeded is not None:
+        values["exceeded"] = pack_use(decision.exceeded)
     if kind is not LegKind.TRANSFER:
         values["kind"] = kind.value
     if caller:
@@ -316,4 +377,5 @@ def _record_of(row_id: TxId, leg: Leg, decision: Decision, done: TransactionDone
 def _detail(done: TransactionDone) -> RowDetail:
     """Return the outcome of a single leg as the answer to a batch of transfers has it."""
     reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
-    return RowDetail(done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, reason)
+    fields = (done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated)
+    return RowDetail(*fields, reason, done.exceeded)

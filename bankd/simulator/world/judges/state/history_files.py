@@ -13,6 +13,7 @@ from typing import Final
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import (
     BalancesWanted,
+    BlocksWanted,
     FiledTransfer,
     HistoryFile,
     PageRead,
@@ -45,7 +46,7 @@ class HistoryFiles:
         self._disk.mkdir(_DIRECTORY)
         self._kept: list[HistoryFile] = []  # the files of transfers that were copied, from the first one on
         self._store = HistoryStore(self._disk, _DIRECTORY)
-        self._rows: dict[str, dict[int, FiledTransfer]] = {}  # by id: the transfer, and those that reverse it
+        self._rows: dict[str, dict[int, FiledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
         self._pages: dict[PageWanted, PageRead] = {}
 
     def listed(self, node: NodeRecord, files: Sequence[HistoryFile]) -> None:
@@ -72,7 +73,9 @@ class HistoryFiles:
         for block in self._store.reader(file).blocks():
             for row in range(block.first_row, block.first_row + len(block)):
                 transfer = block.transfer(row)
-                for tx_id in filter(None, (transfer.record.tx_id, transfer.record.reverses)):
+                record = transfer.record
+                changed = record.optional.get("hold") if record.reason is Reason.OK else None
+                for tx_id in filter(None, (record.tx_id, record.reverses, changed)):
                     self._rows.setdefault(tx_id, {})[row] = transfer
 
     def can_read(self, ledger: Ledger) -> bool:
@@ -93,7 +96,7 @@ class HistoryFiles:
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
             return ledger.filed_page(answer, page)
-        assert not isinstance(answer, BalancesWanted), "no judge asks for past accounts"
+        assert not isinstance(answer, BalancesWanted | BlocksWanted), "no judge asks for past accounts or for blocks"
         return answer
 
     def _read_rows(self, wanted: RowsWanted) -> RowsRead:

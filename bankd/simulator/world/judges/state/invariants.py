@@ -1,17 +1,33 @@
-"""M2, M5, M6, M7: the history of a ledger keeps the invariants, whatever the judges' bank would have decided.
+"""M2, M5 to M7, M9, M10: the history of a ledger keeps the invariants, whatever the judges' bank would decide.
 
-This judge decides nothing. It believes the outcome of each row, follows the balances and settings that result, and
-checks that no transfer broke a promise. So it also notices a mistake that the ledger and the judges' bank share.
+This judge decides nothing. It believes the outcome of each row, follows the balances, holds and settings that result,
+and checks that no leg broke a promise. So it also notices a mistake that the ledger and the judges' bank share.
 
-Limits: a row does not say which accounts its caller manages, so a forced transfer may pass the rules of both.
+Limits: a row does not say which accounts its caller manages, so a forced leg may pass the rules of both.
 """
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
+import attrs
+
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.velocity import Limit, unpack_limits
 from bankd.simulator.world.judges.records import NodeRecord
+from bankd.simulator.world.judges.state.books import expiry_of
+from bankd.simulator.world.judges.state.limits import key_of, period_end_ns
 from bankd.types import NO_CEILING, LegKind, Reason
+
+Broken = Iterator[tuple[str, str]]  # the invariant, and how it is broken
+
+
+@attrs.define
+class _Payment:
+    """A transfer or a hold. `amount` leaves out what it has released."""
+
+    row: TransferRecord
+    amount: int
+    held: int
 
 
 def check_invariants(
@@ -21,11 +37,11 @@ def check_invariants(
 
     `opened` are all its customers' accounts. `created` names those that `CreateAccount` opened, and no leg.
     """
-    for invariant, text in (*_broken_transactions(rows), *_broken_transfers(opened, rows, set(created))):
+    for invariant, text in (*_broken_transactions(rows), *_Follower(opened, set(created)).follow(rows)):
         raise node.violation(invariant, text)
 
 
-def _broken_transactions(rows: Sequence[TransferRecord]) -> Iterator[tuple[str, str]]:
+def _broken_transactions(rows: Sequence[TransferRecord]) -> Broken:
     for place, header in enumerate(rows):
         if header.kind is LegKind.TRANSACTION:
             count, took_effect = header.optional["legs"], header.reason is Reason.OK
@@ -34,38 +50,96 @@ def _broken_transactions(rows: Sequence[TransferRecord]) -> Iterator[tuple[str, 
                 yield "M5", f"{header.tx_id} has {count} legs and is {header.reason.name}, and is followed by {legs}"
 
 
-def _broken_transfers(
-    opened: Sequence[AccountRecord], rows: Sequence[TransferRecord], existing: set[str]
-) -> Iterator[tuple[str, str]]:
-    accounts: dict[str, dict[str, Any]] = {
-        one.account: {"balance": one.initial_balance, "floor": 0, "ceiling": NO_CEILING, "state": "open"}
-        for one in opened
-    }
-    currencies = {one.account: one.currency for one in opened}
-    for row in rows:
-        if row.reason is not Reason.OK or not row.source:
-            continue
-        if not accounts.keys() >= {row.source, row.target or row.source}:
-            yield "M6", f"{row.tx_id} took effect with an account that was never opened: {row}"
-        elif row.kind is LegKind.TRANSFER:
-            if not currencies[row.source] == currencies[row.target] == row.currency:
+class _Follower:
+    """Follows the rows that took effect."""
+
+    def __init__(self, opened: Sequence[AccountRecord], existing: set[str]) -> None:
+        defaults = {"held": 0, "incoming": 0, "floor": 0, "ceiling": NO_CEILING, "state": "open"}
+        self._accounts: dict[str, dict[str, Any]] = {
+            one.account: {"balance": one.initial_balance, **defaults} for one in opened
+        }
+        self._currencies = {one.account: one.currency for one in opened}
+        self._existing = existing
+        self._holds: dict[str, _Payment] = {}
+        self._counted: dict[str, dict[Limit, list[_Payment]]] = {}  # by account, since it has each limit
+
+    def follow(self, rows: Sequence[TransferRecord]) -> Broken:
+        for row in rows:
+            if row.reason is not Reason.OK or not row.source:
+                continue
+            if not self._accounts.keys() >= {row.source, row.target or row.source}:
+                yield "M6", f"{row.tx_id} took effect with an account that was never opened: {row}"
+            elif row.target and not self._currencies[row.source] == self._currencies[row.target] == row.currency:
                 yield "M6", f"{row.tx_id} moved {row.currency} between accounts of another currency"
-            yield from _broken_by(row, accounts[row.source], accounts[row.target])
-        elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in existing):
-            existing.add(row.source)
-            account = accounts[row.source]
-            account |= {name: row.optional[name] for name in ("floor", "ceiling", "state") if name in row.optional}
-            if account["state"] == "closed" and account["balance"]:
-                yield "M7", f"{row.tx_id} closed {row.source}, which held {account['balance']}"
+            elif row.kind is LegKind.TRANSFER or (row.kind is LegKind.HOLD and row.optional["held"]):
+                held = row.optional.get("held", 0)
+                yield from self._pay(_Payment(row, row.amount + held, held))
+            elif "hold" in row.optional:
+                yield from self._take_from_hold(row)
+            elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in self._existing):
+                yield from self._set(row)
 
+    def _set(self, row: TransferRecord) -> Broken:
+        self._existing.add(row.source)
+        account = self._accounts[row.source]
+        account |= {name: row.optional[name] for name in ("floor", "ceiling", "state") if name in row.optional}
+        if "velocity" in row.optional:
+            before = {key_of(limit): payments for limit, payments in self._counted.get(row.source, {}).items()}
+            limits = unpack_limits(row.optional["velocity"])
+            self._counted[row.source] = {limit: before.get(key_of(limit), []) for limit in limits}
+        if account["state"] == "closed" and (account["balance"] or account["held"] or account["incoming"]):
+            yield "M7", f"{row.tx_id} closed {row.source}, which had {account}"
 
-def _broken_by(row: TransferRecord, source: dict[str, Any], target: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Move the money of a transfer, and yield the invariants that this breaks."""
-    source["balance"] -= row.amount
-    target["balance"] += row.amount
-    is_forced, states = row.optional.get("force"), (source["state"], target["state"])
-    is_frozen = source["state"] in ("no-debits", "frozen") or target["state"] in ("no-credits", "frozen")
-    if "closed" in states or (is_frozen and not is_forced):
-        yield "M7", f"{row.tx_id} moved money from an account that is {states[0]} to one that is {states[1]}"
-    if not is_forced and (source["balance"] < source["floor"] or target["balance"] > target["ceiling"]):
-        yield "M2", f"{row.tx_id} left {row.source} with {source}, and {row.target} with {target}"
+    def _pay(self, payment: _Payment) -> Broken:
+        row = payment.row
+        source, target = self._accounts[row.source], self._accounts[row.target]
+        yield from self._change(row, payment.held)
+        if payment.held:
+            self._holds[row.tx_id] = payment
+        if row.optional.get("force"):
+            return
+        lowest, highest = source["balance"] - source["held"], target["balance"] + target["incoming"]
+        if lowest < source["floor"] or highest > target["ceiling"]:
+            yield "M2", f"{row.tx_id} left {row.source} with {source}, and {row.target} with {target}"
+        if not row.reverses:
+            yield from self._count(payment, row.source, "out")
+            yield from self._count(payment, row.target, "in")
+
+    def _count(self, payment: _Payment, name: str, direction: str) -> Broken:
+        for limit, payments in self._counted.get(name, {}).items():
+            if limit.direction != direction:
+                continue
+            if payments and period_end_ns(limit, payments[-1].row.time_ns) <= payment.row.time_ns:
+                payments.clear()
+            payments.append(payment)
+            amounts = [one.amount for one in payments if one.amount]
+            used = ((sum(amounts), limit.amount), (len(amounts), limit.count))
+            if any(most is not None and figure > most for figure, most in used):
+                yield "M10", f"{payment.row.tx_id} takes {name} to the payments {amounts}, and it has {limit}"
+
+    def _take_from_hold(self, row: TransferRecord) -> Broken:
+        hold_id, released = row.optional["hold"], row.optional.get("released", 0)
+        hold, named = self._holds.get(hold_id), f"{row.tx_id or 'an expiry'} at {row.index}"
+        if hold is None or not hold.held or (hold.row.source, hold.row.target) != (row.source, row.target):
+            yield "M9", f"{named} changes {hold_id}, which is no open hold of its accounts"
+            return
+        expires_ns = expiry_of(hold.row.optional, hold.row.time_ns)
+        if (expires_ns is not None and expires_ns <= row.time_ns) != (row.kind is LegKind.EXPIRE):
+            yield "M9", f"{named} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
+        if row.optional["held"] < 0 or row.amount + released + row.optional["held"] != hold.held:
+            yield "M9", f"{hold_id} held {hold.held} before {row}"
+        hold.amount, hold.held = hold.amount - released, row.optional["held"]
+        yield from self._change(row, -row.amount - released)
+
+    def _change(self, row: TransferRecord, reserved: int) -> Broken:
+        """Move the money of a row, and change what is reserved. Check that the states of its accounts allow this."""
+        source, target = self._accounts[row.source], self._accounts[row.target]
+        source["balance"] -= row.amount
+        target["balance"] += row.amount
+        source["held"] += reserved
+        target["incoming"] += reserved
+        states = source["state"], target["state"]
+        is_frozen = states[0] in ("no-debits", "frozen") or states[1] in ("no-credits", "frozen")
+        is_exempt = row.optional.get("force") or row.kind in (LegKind.RELEASE, LegKind.EXPIRE)
+        if "closed" in states or (is_frozen and not is_exempt):
+            yield "M7", f"{row.tx_id or 'an expiry'} changed an account that is {states[0]} and one that is {states[1]}"

@@ -1,4 +1,4 @@
-"""R1, K35, K36: what a node must answer to a read, by the judges' bank at the index that the node names.
+"""R1, K35, K36, K41: what a node must answer to a read, by the judges' bank at the index that the node names.
 
 Limits: a list is judged only on its first page, and only if it has no condition on account, time, status or text.
 `statements` and `changes` page through the rest.
@@ -6,25 +6,31 @@ Limits: a list is judged only on its first page, and only if it has no condition
 
 from collections.abc import Iterable, Sequence
 from itertools import takewhile, zip_longest
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
     Answer,
     BalanceFound,
     BalanceSum,
+    ClosingsFound,
     CurrenciesFound,
     GetAccount,
     GetBalance,
+    GetHold,
     GetTransaction,
     GetTransfer,
+    HoldFound,
+    HoldsPage,
     ListAccounts,
+    ListClosedPeriods,
     ListCurrencies,
+    ListHolds,
     ListTransfers,
     NotFound,
     Query,
@@ -35,17 +41,26 @@ from bankd.core.ledger.queries import (
     TransfersPage,
 )
 from bankd.simulator.world.judges.state.bank import Bank, Row
-from bankd.simulator.world.judges.state.books import Currencies
-from bankd.types import AccountId, AccountState, Currency, LegKind, LogIndex, TxId
+from bankd.simulator.world.judges.state.books import Currencies, expiry_of
+from bankd.types import AccountId, AccountState, Currency, HoldState, LegKind, LogIndex, Reason, TxId
+
+# The state of a hold that holds nothing, by the kind of its last row.
+ENDED_BY: Final = {
+    LegKind.HOLD: HoldState.EMPTY,
+    LegKind.CAPTURE: HoldState.CAPTURED,
+    LegKind.RELEASE: HoldState.RELEASED,
+    LegKind.EXPIRE: HoldState.EXPIRED,
+}
 
 
 class BankAt:
-    """The judges' bank as it was after one log index."""
+    """The judges' bank as it was after one log index, read when the node's checked clock shows `clock_ns`."""
 
-    def __init__(self, bank: Bank, index: LogIndex) -> None:
+    def __init__(self, bank: Bank, index: LogIndex, clock_ns: int = 0) -> None:
         self._bank = bank
         self._index = index
         self._currencies = bank.currencies.at(index) or Currencies()
+        self._time_ns = max(bank.times.at(index) or 0, clock_ns)
 
     def mistake(self, query: Query, found: Answer) -> str | None:
         """Say how an answer differs from the right one. Return None if it does not."""
@@ -53,7 +68,14 @@ class BankAt:
             case ListTransfers(), TransfersPage(records=records):
                 rows = listed(self.rows(), query)[:: -1 if query.newest_first else 1]
                 # A page may be short, as long as it leads to another one.
+                records = tuple(map(self._with_currency_of_then, records))
                 return first_difference(comparable(records), rows if found.next is None else rows[: len(records)])
+            case ListHolds(account=name), _ if name is not None and self.account(name) is None:
+                return first_difference([found], [NotFound()])
+            case ListHolds(), _:
+                return self._mistake_in_holds(query, found)
+            case _, HoldFound(record=hold, rows=records):
+                found = HoldFound(hold, comparable(records))
             case _, TransferFound(record=record):
                 found = TransferFound(*comparable([record]))
             case _, SumsFound(sums=sums):
@@ -69,8 +91,9 @@ class BankAt:
     def _answer(self, query: Query) -> Answer:
         match query:
             case GetBalance(name):
-                account = self.account(name)
-                return NotFound() if account is None else BalanceFound(account.balance, account.currency)
+                if (account := self.account(name)) is None:
+                    return NotFound()
+                return BalanceFound(account.balance, account.currency, account.held, account.incoming, account.floor)
             case GetAccount(name):
                 account = self.account(name)
                 return NotFound() if account is None else AccountFound(account)
@@ -79,10 +102,14 @@ class BankAt:
             case GetTransaction(tx_id) if self._has(tx_id):
                 rows = map(self._with_reversals, self._bank.rows[tx_id].ids)
                 return TransactionFound(tuple(attrs.evolve(row, reversals=()) for row in rows))
-            case GetTransfer() | GetTransaction():
+            case GetHold(hold_id) if hold_id in self._bank.hold_rows and self._has(hold_id):
+                return self._hold(hold_id)
+            case GetTransfer() | GetTransaction() | GetHold():
                 return NotFound()
             case ListCurrencies():
                 return CurrenciesFound(tuple(map(self._currencies.shown, ("", *self._currencies.exponents))))
+            case ListClosedPeriods():
+                return ClosingsFound(tuple(one for one in self._bank.closings if one.index <= self._index))
             case ListAccounts(limit=limit):
                 accounts = self.accounts(query)
                 return AccountsPage(tuple(accounts[:limit]), more=len(accounts) > limit)
@@ -101,6 +128,7 @@ class BankAt:
             "currency": self._currencies.shown(account.currency),
             "state": AccountState(account.state),
             "labels": pack_labels(account.labels),
+            "velocity": tuple(counter.at(self._time_ns).use for counter in account.velocity),
         }
         return AccountRecord(name, **shown)
 
@@ -110,19 +138,71 @@ class BankAt:
         accounts = filter(None, map(self.account, sorted(names, key=str.encode)))
         return [one for one in accounts if unpack_labels(query.labels).items() <= unpack_labels(one.labels).items()]
 
+    # Holds
+
+    def open_holds(self) -> list[HoldRecord]:
+        """Return the holds that have not ended, in the order of their ids."""
+        placed = sorted(filter(self._has, self._bank.hold_rows), key=str.encode)
+        return [record for hold_id in placed if (record := self._hold(hold_id).record).held]
+
+    def _mistake_in_holds(self, query: ListHolds, page: Answer) -> str | None:
+        """A page may end anywhere, as long as it has every hold up to where the next one begins."""
+        if not isinstance(page, HoldsPage):
+            return f"{page}, where the log makes it a page of holds"
+        holds = [one for one in self.open_holds() if query.account in (None, one.source, one.target)]
+        holds = [one for one in holds if one.hold_id.encode() > query.after.encode()]
+        if page.next_after:
+            holds = [one for one in holds if one.hold_id.encode() <= page.next_after.encode()]
+        if len(page.records) > query.limit or (page.next_after and page.next_after.encode() <= query.after.encode()):
+            return f"{len(page.records)} holds, and a next page after {page.next_after!r}"
+        return first_difference(page.records, holds)
+
+    def _hold(self, hold_id: TxId) -> HoldFound:
+        """Return a hold as its rows describe it."""
+        rows = [self._shown(row) for row in self._bank.hold_rows[hold_id] if row.record.index <= self._index]
+        own, last = rows[0], rows[-1]
+        held, expires_ns = last.optional.get("held", 0), expiry_of(own.optional, own.time_ns)
+        if held:
+            state = HoldState.DUE if expires_ns is not None and expires_ns <= self._time_ns else HoldState.OPEN
+        else:
+            state = ENDED_BY[last.kind] if own.reason is Reason.OK else HoldState.REFUSED
+        record = HoldRecord(
+            hold_id,
+            own.source,
+            own.target,
+            state,
+            amount=own.optional.get("held", 0),
+            held=held,
+            captured=sum(row.amount for row in rows),
+            released=sum(row.optional.get("released", 0) for row in rows if row.kind is not LegKind.EXPIRE),
+            expired=last.optional["released"] if last.kind is LegKind.EXPIRE else 0,
+            created_ns=own.time_ns,
+            expires_ns=expires_ns or 0,
+            currency=own.currency,
+            caller=own.optional.get("caller", ""),
+        )
+        return HoldFound(record, tuple(rows))
+
     # Rows
 
     def rows(self) -> list[TransferRecord]:
         """Return all rows, as lists show them."""
-        return list(map(self._shown, takewhile(lambda row: row.record.index <= self._index, self._bank.rows.values())))
+        return list(map(self._shown, takewhile(lambda row: row.record.index <= self._index, self._bank.history)))
+
+    def _with_currency_of_then(self, record: TransferRecord) -> TransferRecord:
+        """A refused row may name a currency that was added while its page was read from history files."""
+        code = record.currency.code
+        if record.reason is Reason.OK or record.kind is LegKind.CURRENCY or not code or record.currency.is_default:
+            return record
+        return record if self._currencies.has(code) else attrs.evolve(record, currency=self._currencies.shown(code))
 
     def _has(self, tx_id: TxId) -> bool:
         return tx_id in self._bank.rows and self._bank.rows[tx_id].record.index <= self._index
 
     def _shown(self, row: Row) -> TransferRecord:
-        currency, values = self._currencies.shown(row.currency), row.sent.values
-        if row.sent.kind is LegKind.CURRENCY:  # It shows the currency that it was to add.
-            currency = Currency(values["currency"], values["exponent"], values.get("is_default", False))
+        currency, values = self._currencies.shown(row.currency), row.record.optional
+        if values.get("kind") == LegKind.CURRENCY:  # It shows the currency that it was to add.
+            currency = Currency(row.currency, values["exponent"], values.get("is_default", False))
         return row.record if currency == row.record.currency else attrs.evolve(row.record, currency=currency)
 
     def _with_reversals(self, tx_id: TxId) -> TransferRecord:
@@ -142,13 +222,17 @@ def first_difference(found: Iterable[object], expected: Iterable[object]) -> str
 def sums_of(accounts: Sequence[AccountRecord]) -> tuple[BalanceSum, ...]:
     """Return the sum for each currency, in the order of their codes."""
     currencies = sorted({account.currency for account in accounts}, key=lambda currency: currency.code)
-    balances = {currency: [one.balance for one in accounts if one.currency == currency] for currency in currencies}
-    return tuple(BalanceSum(currency, sum(each), len(each)) for currency, each in balances.items())
+    return tuple(_sum([one for one in accounts if one.currency == currency]) for currency in currencies)
+
+
+def _sum(accounts: Sequence[AccountRecord]) -> BalanceSum:
+    balance, held, incoming = map(sum, zip(*[(one.balance, one.held, one.incoming) for one in accounts], strict=True))
+    return BalanceSum(accounts[0].currency, balance, len(accounts), held, incoming)
 
 
 def listed(rows: Iterable[TransferRecord], query: ListTransfers) -> list[TransferRecord]:
     """Return the rows that have the kinds, the reference and the value dates that a query asks for."""
-    rows = [row for row in rows if row.kind in (query.kinds or [LegKind.TRANSFER])]
+    rows = [row for row in rows if row.kind in (query.kinds or [LegKind.TRANSFER, LegKind.CAPTURE])]
     if query.reference:
         rows = [row for row in rows if row.optional.get("reference") == query.reference]
     if query.value_date_min or query.value_date_max:

@@ -1,4 +1,10 @@
-"""M4: the statement of every account has its transfers, and leads from its opening balance to its balance."""
+"""M4: the statement of every account has its transfers, and leads from its opening balance to its balance.
+
+A hold and its capture are one payment: a statement that names no kinds has only the capture (K35).
+
+K46: no statement of a closed period changes, by record time or by value date. This check asks only the ledger, so it
+also notices a mistake that the judges' bank shares.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -7,7 +13,8 @@ import attrs
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import ListTransfers, TransfersPage
+from bankd.core.ledger.queries import ClosingsFound, ListClosedPeriods, ListTransfers, TransfersPage
+from bankd.simulator.world.clocks import day_over_ns
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.judges.state.reads import comparable, first_difference, kinds_to_ask, listed
@@ -34,6 +41,26 @@ def check_statements(
                 raise node.violation("M4", f"the statement of {account.account} lists {mistake}")
 
 
+def check_closed_statements(node: NodeRecord, ledger: Ledger, history: HistoryFiles) -> None:
+    """Compare the payments of each closed period with those that it had at the log index of its closing.
+
+    A statement in any time zone consists of payments that were recorded before its last day had ended at UTC-12, or
+    that have a value date up to that day.
+    """
+    found = ledger.read(ListClosedPeriods())
+    assert isinstance(found, ClosingsFound), f"closed periods were asked for, not {found}"
+    paid = ListTransfers(statuses=(TransferStatus.COMMITTED_OK,))
+    for closing in found.closings:
+        by_time = attrs.evolve(paid, until_ns=day_over_ns(closing.last_day))
+        for order, query in ("time", by_time), ("value date", attrs.evolve(paid, value_date_max=closing.last_day)):
+            now, then = (
+                [row for page in _pages(ledger, history, one) for row in page.records]
+                for one in (query, attrs.evolve(query, until_index=closing.index))
+            )
+            if mistake := first_difference(now, then):
+                raise node.violation("K46", f"after {closing}, the payments by {order} have {mistake}")
+
+
 def _follow(
     node: NodeRecord, account: AccountRecord, statement: Iterator[tuple[TransferRecord, int]]
 ) -> list[TransferRecord]:
@@ -52,10 +79,15 @@ def _follow(
 
 
 def _statement(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> Iterator[tuple[TransferRecord, int]]:
+    for page in _pages(ledger, history, query):
+        yield from zip(comparable(page.records), page.balances, strict=True)
+
+
+def _pages(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> Iterator[TransfersPage]:
     while True:
         page = history.read(ledger, query)
         assert isinstance(page, TransfersPage), f"transfers were asked for, not {page}"
-        yield from zip(comparable(page.records), page.balances, strict=True)
+        yield page
         if page.next is None:
             return
         query = attrs.evolve(query, position=page.next)

@@ -1,20 +1,28 @@
-"""S3, M1, M3: all nodes have the same state at the same index, and it is the state of the judges' own bank.
+"""S3, M1, M3, M8: all nodes have the same state at the same index, and it is that of the judges' own bank.
 
 The judge compares digests after every entry that a node applies. A digest covers the effects of an entry, so only the
 first node that applies an entry is compared with the bank. That comparison covers the accounts that the entry touches,
-and the sum of the balances of each currency. At the end, and whenever a state comes from a snapshot, the judge compares
-everything: currencies, accounts, rows, and their counts.
+and the sum of the balances of each currency. Every node must have the right numbers of open and of due holds. At the
+end, and whenever a state comes from a snapshot, the judge compares everything: currencies, closed periods, accounts,
+holds, rows, and their counts.
 """
 
-from bankd.core.ledger.commands import AccountRecord
+from collections.abc import Iterator
+from typing import Final
+
+from bankd.core.ledger.commands import AccountRecord, HoldRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import (
     AccountsPage,
     GetAccount,
+    GetHold,
     GetTransaction,
     GetTransfer,
+    HoldsPage,
     ListAccounts,
+    ListClosedPeriods,
     ListCurrencies,
+    ListHolds,
     Query,
 )
 from bankd.core.replica.core import Replica
@@ -22,9 +30,11 @@ from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.changes import check_changes
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
-from bankd.simulator.world.judges.state.reads import BankAt, sums_of
-from bankd.simulator.world.judges.state.statements import check_statements
-from bankd.types import OPENING_ACCOUNT, LegKind, LogIndex
+from bankd.simulator.world.judges.state.reads import BankAt, first_difference, sums_of
+from bankd.simulator.world.judges.state.statements import check_closed_statements, check_statements
+from bankd.types import OPENING_ACCOUNT, HoldState, LegKind, LogIndex
+
+PAGE_HOLDS: Final = 7  # so that most lists have several pages
 
 
 class States:
@@ -49,6 +59,7 @@ class States:
         node.applied_index = applied
         if applied >= known:
             self._check_touched(node, replica.ledger, known)
+        self._check_due(node, replica.ledger)
 
     def installed(self, node: NodeRecord, replica: Replica, index: LogIndex) -> None:
         """A node replaced its state by that of a snapshot, and may have applied more since."""
@@ -71,15 +82,20 @@ class States:
         accounts = _accounts(ledger)
         _check_sums(node, ledger, accounts)
         self._compare(node, "M3", ledger, bank, ListCurrencies())
+        self._compare(node, "K45", ledger, bank, ListClosedPeriods())
         for name in self._bank.accounts:
             self._compare(node, "M3", ledger, bank, GetAccount(name))
+        _check_holds(node, ledger, bank, accounts)
         if not self._history.can_read(ledger):
             return
+        check_closed_statements(node, ledger, self._history)
         rows = bank.rows()
-        for row in rows:
+        for row in (row for row in rows if row.tx_id):
             self._compare(node, "S1", ledger, bank, GetTransfer(row.tx_id))
             if row.kind is LegKind.TRANSACTION:
                 self._compare(node, "M5", ledger, bank, GetTransaction(row.tx_id))
+            if row.kind is LegKind.HOLD:
+                self._compare(node, "K41", ledger, bank, GetHold(row.tx_id))
         customers = [account for account in accounts if account.account != OPENING_ACCOUNT]
         check_statements(node, ledger, self._history, customers, rows)
         check_changes(node, ledger, self._history, rows, self._bank.created)
@@ -96,6 +112,19 @@ class States:
         for account in sorted(accounts):
             self._compare(node, "M3", ledger, bank, GetAccount(account))
 
+    def _check_due(self, node: NodeRecord, ledger: Ledger) -> None:
+        """A hold is due only until the next entry, so a client's read seldom meets one. This judge reads it."""
+        counts = self._bank.counts[ledger.applied_index]
+        holds_open, holds_due = ledger.open_hold_count, ledger.due_hold_count(ledger.last_time_ns)
+        if (holds_open, holds_due) != (counts.holds_open, counts.holds_due):
+            expected = f"where the log makes {counts.holds_open} and {counts.holds_due}"
+            raise node.violation("K40", f"has {holds_open} open and {holds_due} due holds, {expected}")
+        if counts.holds_due and self._history.can_read(ledger):
+            bank = BankAt(self._bank, ledger.applied_index)
+            _check_holds(node, ledger, bank, _accounts(ledger))
+            due = next(hold for hold in bank.open_holds() if hold.state is HoldState.DUE)
+            self._compare(node, "K41", ledger, bank, GetHold(due.hold_id))
+
     def _compare(self, node: NodeRecord, invariant: str, ledger: Ledger, bank: BankAt, query: Query) -> None:
         if mistake := bank.mistake(query, self._history.read(ledger, query)):
             raise node.violation(invariant, f"answers {query} at {ledger.applied_index} with {mistake}")
@@ -109,6 +138,27 @@ def _accounts(ledger: Ledger) -> list[AccountRecord]:
         accounts += page.records
         if not page.more:
             return accounts
+
+
+def _holds(ledger: Ledger) -> Iterator[HoldRecord]:
+    after = ""
+    while True:
+        page = ledger.read(ListHolds(after=after, limit=PAGE_HOLDS))
+        assert isinstance(page, HoldsPage), f"holds were asked for, not {page}"
+        yield from page.records
+        if not (after := page.next_after):
+            return
+
+
+def _check_holds(node: NodeRecord, ledger: Ledger, bank: BankAt, accounts: list[AccountRecord]) -> None:
+    holds = list(_holds(ledger))
+    for account in accounts:
+        held = sum(hold.held for hold in holds if hold.source == account.account)
+        incoming = sum(hold.held for hold in holds if hold.target == account.account)
+        if (account.held, account.incoming) != (held, incoming):
+            raise node.violation("M8", f"the holds from and to {account} add up to {held} and {incoming}")
+    if mistake := first_difference(holds, bank.open_holds()):
+        raise node.violation("K41", f"the list of holds at {ledger.applied_index} has {mistake}")
 
 
 def _check_sums(node: NodeRecord, ledger: Ledger, accounts: list[AccountRecord]) -> None:

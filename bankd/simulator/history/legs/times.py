@@ -1,0 +1,168 @@
+"""What the answers of a history say about the time of the log, which decides expiries, velocity limits and closings.
+
+This is not the clock of `call_ns`. An answer to a write has the time of its entry. A read has none, and no client sees
+the empty entries of an idle leader. Such a moment is only known to lie between two others.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from datetime import date, timedelta
+from itertools import accumulate, pairwise
+from typing import Final
+
+import attrs
+
+from bankd.simulator.history.decisions import Finding
+from bankd.simulator.history.real_time import NEVER
+from bankd.simulator.history.records import (
+    Leg,
+    Limit,
+    Move,
+    Moved,
+    OutcomeFound,
+    OutcomeOf,
+    Record,
+    Transact,
+    Transacted,
+    ids_of,
+    legs_by_id,
+    transactions_of,
+)
+from bankd.types import (
+    EXPIRES_IN_MS_DEFAULT,
+    EXPIRIES_MAX,
+    HOLDS_MAX,
+    HOLDS_RESERVED,
+    ROW_ID_CONFLICT,
+    ROW_MALFORMED,
+    TIME_NS_MAX,
+    LegKind,
+    LogIndex,
+    Reason,
+)
+
+_MINUTE_NS: Final = 60 * 10**9
+_DAY_NS: Final = 24 * 60 * _MINUTE_NS
+_FIRST_DAY: Final = date(1970, 1, 1)
+
+
+def expiry(hold: Leg, placed_ns: int) -> int:
+    """When a hold is due, or NEVER."""
+    lifetime_ms = EXPIRES_IN_MS_DEFAULT if hold.expires_in_ms is None else hold.expires_in_ms
+    return NEVER if hold.never_expires else min(placed_ns + lifetime_ms * 10**6, NEVER)
+
+
+def period_end(limit: Limit, time_ns: int) -> int:
+    """When the period ends that contains this moment. The limit may be invalid, if its call got no answer."""
+    offset_ns = limit.utc_offset_minutes * _MINUTE_NS
+    end = _FIRST_DAY + timedelta(min(max(time_ns + offset_ns, -_DAY_NS), TIME_NS_MAX) // _DAY_NS + 1)
+    while (limit.period == "week" and end.weekday()) or (limit.period == "month" and end.day > 1):
+        end += timedelta(1)
+    return (end - _FIRST_DAY).days * _DAY_NS - offset_ns
+
+
+def over_everywhere(day: str) -> int:
+    """When a day has ended at UTC-12 (K45). An invalid one, whose call got no answer, never ends."""
+    try:
+        return ((date.fromisoformat(day) - _FIRST_DAY).days + 1) * _DAY_NS + 12 * 60 * _MINUTE_NS
+    except ValueError:
+        return NEVER
+
+
+def ends_hold(leg: Leg) -> bool:
+    """Whether a leg that takes effect ends its hold, whatever that still has."""
+    return leg.rest or (leg.kind is LegKind.CAPTURE and not leg.keep_open)
+
+
+@attrs.define(eq=False)
+class Times:
+    """The times of one history. `matter` is false, and all else is empty, without holds, limits and closings."""
+
+    matter: bool = False
+    decided: dict[str, int] = attrs.field(factory=dict)  # by id, where an answer says it
+    earliest: dict[str, int] = attrs.field(factory=dict)  # by id: the latest time that was answered before it was sent
+    # From this time on, the ledger may follow a rule that depends on all holds of the bank: more may be due than one
+    # entry ends (K40), or too many may be open (K42). The checkers' bank has neither rule.
+    crowded_ns: int = NEVER
+    findings: list[Finding] = attrs.field(factory=list)
+    _first_calls: dict[str, int] = attrs.field(factory=dict)
+    _indexes: Sequence[int] = ()
+    _times: Sequence[int] = ()  # of these entries
+
+    @classmethod
+    def of(cls, records: Sequence[Record]) -> "Times":
+        legs = (leg for record in records if isinstance(record.operation, Transact) for leg in record.operation.legs)
+        times = cls(any(leg.kind in (LegKind.HOLD, LegKind.CLOSE_PERIOD) or leg.velocity for leg in legs))
+        if times.matter:
+            times._gather_entries(records)
+            times._gather_ids(records)
+            times.crowded_ns = times._crowded_from(records)
+        return times
+
+    def of_transaction(self, transaction: Transact) -> int | None:
+        """When it was decided, if an answer says that of one of its ids."""
+        return next((self.decided[id_] for id_ in ids_of(transaction) if id_ in self.decided), None)
+
+    def at_index(self, index: int) -> tuple[int, int]:
+        """The earliest and the latest time that the entry at this index can have. The second may be NEVER."""
+        before, after = bisect_right(self._indexes, index), bisect_left(self._indexes, index)
+        return self._times[before - 1] if before else 0, self._times[after] if after < len(self._times) else NEVER
+
+    def latest_at_return(self, return_ns: int) -> int:
+        """The latest time that the log can have had at this moment of the history's clock, or NEVER."""
+        later = [time for id_, time in self.decided.items() if self._first_calls.get(id_, return_ns) > return_ns]
+        return min(later, default=NEVER)
+
+    def _gather_entries(self, records: Sequence[Record]) -> None:
+        said = {(index, time): number for number, one in enumerate(records) for index, time in one.times.items()}
+        entries = sorted(said)
+        self._indexes, self._times = [index for index, _ in entries], [time for _, time in entries]
+        for one, other in pairwise(entries):
+            if one[0] == other[0] or one[1] >= other[1]:
+                text = f"the entry at index {one[0]} has the time {one[1]}, and that at index {other[0]} has {other[1]}"
+                self.findings.append(Finding("K15", text, (said[one], said[other])))
+
+    def _gather_ids(self, records: Sequence[Record]) -> None:
+        for record in records:
+            for id_, index in _decisions(record):
+                if index is not None and index in record.times:
+                    self.decided.setdefault(id_, record.times[index])
+            if isinstance(record.operation, Move | Transact):
+                for one in transactions_of(record.operation):
+                    self._first_calls[one.tx_id] = min(self._first_calls.get(one.tx_id, NEVER), record.call_ns)
+        answers = sorted((one.return_ns or 0, max(one.times.values())) for one in records if one.times)
+        latest = [0, *accumulate([time for _, time in answers], max)]
+        self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
+
+    def _crowded_from(self, records: Sequence[Record]) -> int:
+        """Count the holds that can become due between two known entries. One without a time counts everywhere."""
+        holds, gone, is_full = set[tuple[str, int | None]](), set[str](), False
+        for record in records:
+            if not isinstance(record.operation, Transact):
+                continue
+            placed = self.decided.get(record.operation.tx_id)
+            reason = record.result.reason if isinstance(record.result, Transacted) else None
+            is_full |= reason is Reason.TOO_MANY_HOLDS
+            for id_, leg in legs_by_id(record.operation):
+                if leg.kind is LegKind.HOLD and (record.result is None or reason is Reason.OK):
+                    holds.add((id_, None if placed is None else expiry(leg, placed)))
+                elif reason is Reason.OK and ends_hold(leg):
+                    gone.add(leg.hold)
+        if is_full or len(holds) >= HOLDS_MAX - HOLDS_RESERVED:
+            return 0
+        moments, dues = [-1, *sorted(self._times)], [due for id_, due in holds if id_ not in gone and due != NEVER]
+        after = Counter([moments[max(bisect_left(moments, due) - 1, 0)] for due in dues if due is not None])
+        room = EXPIRIES_MAX - dues.count(None)
+        return next((moment + 1 for moment in moments if after[moment] > room), NEVER)
+
+
+def _decisions(record: Record) -> Iterator[tuple[str, LogIndex | None]]:
+    """The ids whose outcomes an answer gives, each with the index at which it was decided."""
+    match record.operation, record.result:
+        case Move(tx_ids=tx_ids), Moved(statuses=statuses, decided=decided):
+            for row, tx_id in enumerate(tx_ids):
+                if statuses[row] not in (ROW_ID_CONFLICT, ROW_MALFORMED):
+                    yield tx_id, decided.get(row, record.index)
+        case (Transact(tx_id=id_), Transacted(decided=index)) | (OutcomeOf(tx_id=id_), OutcomeFound(decided=index)):
+            yield id_, index

@@ -1,0 +1,81 @@
+"""Add closed periods (K45, K46) to a plan whose clients send transactions.
+
+Its legs have value dates on three days already. The clocks are set so that the second day ends at UTC-12 during the
+run. So the first day can be closed from the start, the second from that moment on, and the third only after clocks have
+jumped. Closings come at any time and right around that moment, with payments that are dated into their periods.
+
+Seeds below `FIRST_SEED` close no periods, because tests and reports refer to their runs.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.versions import PERIODS_SINCE
+from bankd.simulator.world.clocks import EPOCH_NS, MS, S, day_over_ns
+from bankd.simulator.world.draw.holds import has_holds
+from bankd.simulator.world.draw.transactions import DAYS, given, has_transactions, make_leg
+from bankd.simulator.world.plans.plan import READ_MODES, Ask, NodeTraits, Operation, Plan, Request, Submit
+from bankd.simulator.world.random import PPM, Stream
+from bankd.types import NO_FLOOR, LegKind, TxId
+
+FIRST_SEED: Final = 40_000
+PERIODS_PPM: Final = 500_000  # From FIRST_SEED on, this share of the runs with transactions or holds closes periods.
+CLIENTS: Final = 6  # They make only these calls, because the others may be busy.
+CALLS: Final = 40
+NEAR_NS: Final = (5 * MS, 100 * MS, S)  # A call near the end of the day is at most one of these away from it.
+EARLIER_DAYS: Final = ("1970-01-01", "2024-02-29", "2026-10-31")
+INVALID_DAYS: Final = ("1969-12-31", "2026-11-31")
+
+
+def has_periods(seed: int) -> bool:
+    transacts = has_transactions(seed) or has_holds(seed)
+    return seed >= FIRST_SEED and transacts and Stream(seed, "swarm periods").chance(PERIODS_PPM)
+
+
+def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
+    """Return the plan with calls that close periods. `traits` are those of its nodes before any clock was set."""
+    stream, safety_ns = Stream(plan.seed, "periods"), plan.safety_ns
+    over_at_ns = stream.between(safety_ns // 3, safety_ns * 2 // 3)
+    shift_ns = day_over_ns(DAYS[1]) - EPOCH_NS - over_at_ns
+    operations = list(plan.operations)
+    for number in range(CALLS):
+        near_ns = min(stream.pick(NEAR_NS), safety_ns // 4)
+        is_near = stream.chance(PPM // 3)
+        at_ns = over_at_ns + stream.between(-near_ns, near_ns) if is_near else stream.below(safety_ns)
+        request, client = _request(stream, TxId(f"p{number}")), plan.clients + stream.below(CLIENTS)
+        operations.append(Operation(at_ns, client, request))
+        if stream.chance(PPM // 4):  # A retry gets its first outcome, also if its day has ended or was closed since.
+            operations.append(Operation(stream.between(at_ns, safety_ns - 1), client, request))
+    return attrs.evolve(
+        plan,
+        clients=plan.clients + CLIENTS,
+        operations=tuple(sorted(operations, key=lambda one: one.at_ns)),
+        traits=tuple(attrs.evolve(its, wall_offset_ns=its.wall_offset_ns + shift_ns) for its in traits),
+        old_version=stream.pick((plan.old_version, PERIODS_SINCE - 1, PERIODS_SINCE - 1)),
+    )
+
+
+def _request(stream: Stream, tx_id: TxId) -> Request:
+    if stream.chance(PPM // 5):
+        mode = stream.pick(tuple(READ_MODES.values()))
+        return stream.pick((Ask("periods", mode), Ask("periods", mode), Ask("rows", mode, {"kinds": "close_period"})))
+    day = stream.pick((*DAYS, DAYS[1], DAYS[1], stream.pick(EARLIER_DAYS)))
+    shared = given(value_date=stream.chance(PPM // 4) and day)
+    return Submit((Transaction(tx_id, tuple(_legs(stream, day)), shared),))
+
+
+def _legs(stream: Stream, day: str) -> Iterator[Leg]:
+    """Yield a closing, a payment on its day, or both in any order. Sometimes a last leg undoes them."""
+    last_day = stream.pick(INVALID_DAYS) if stream.chance(PPM // 40) else day  # Nodes must refuse the whole call.
+    closing = [make_leg(LegKind.CLOSE_PERIOD, last_day=last_day)]
+    payment = [
+        make_leg(LegKind.OPEN, "px", floor=NO_FLOOR, exist_ok=True),
+        make_leg(LegKind.OPEN, "p0", exist_ok=True),
+        make_leg(LegKind.TRANSFER, "px", "p0", 1, value_date=day, force=stream.chance(PPM // 3)),
+    ]
+    yield from stream.pick((closing, closing, payment, payment, payment + closing, closing + payment))
+    if stream.chance(PPM // 6):
+        yield make_leg(LegKind.CHECK, "p0", balance_max=-1)
