@@ -1,0 +1,123 @@
+"""A bank in the program's own process, kept in a folder or in memory.
+
+    with open_bank("my-bank") as bank:
+        bank.create_account("ann")
+
+The bank is an ordinary client, and behind it an ordinary node, which runs in a thread (run.py). A pair of sockets
+connects the two. So the calls, the errors, the files and the syncs are those of a cluster with one node.
+"""
+
+import os
+import re
+import sys
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from bankd.client.options import SCHEME, FilePath
+from bankd.client.sync import SyncBankClient
+from bankd.embedded.sync import SyncEmbeddedBank
+from bankd.errors import CannotEmbed
+
+if sys.platform != "win32":  # There no node can be imported, but URLs work.
+    from bankd.embedded.node import EmbeddedNode
+
+if TYPE_CHECKING:
+    from bankd.client.aio import BankClient
+
+__all__ = ["MEMORY", "open_bank", "open_bank_async"]
+
+MEMORY: Final = ":memory:"
+
+_URL: Final = re.compile(r"\s*[A-Za-z][A-Za-z0-9+.-]+:/")  # One slash is enough, because a Path drops the second.
+_ADDRESS: Final = re.compile(r"[^/]+:[0-9]+")
+
+
+def open_bank(
+    where: FilePath, *, listen: str | None = None, settings: Mapping[str, object] | None = None, **options: Any
+) -> SyncBankClient:
+    """Open a bank, and return a blocking client of it. Use it in a `with` block, or call `close`.
+
+    Threads may share the client. A folder can be open only once at a time, and a forked child cannot use the bank.
+
+    If the bank fails, for example because its disk does, it closes. Its calls then raise `Unavailable` with the reason
+    and the message of the cause. A write that was in progress raises `OutcomeUnknown`.
+
+    Args:
+      where: a folder, which is made if it is missing; or ":memory:" for a bank that keeps nothing; or the URL of a
+        server or a cluster, such as "bank://h1:7401,h2:7401/main".
+      listen: an address such as "127.0.0.1:7401", at which other processes can use the bank while it is open.
+      settings: values for the keys `storage.*` and `limits.*` of a node's configuration, and for `listen.advertise`
+        and `listen.allow_remote_plaintext`. An example is `{"storage.min_free": "100MiB"}`.
+      options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
+
+    Raises:
+      ValueError: an argument is invalid, or does not fit `where`.
+      DataDirLocked: the folder is open already, in this process or in another one.
+      NodeError: the bank cannot start for another reason, which the message explains.
+    """
+    if _is_url(where, listen, settings):
+        return SyncBankClient.from_url(os.fspath(where), **options)
+    return SyncEmbeddedBank(_node_for(where, listen, settings, options), **options).__enter__()
+
+
+def open_bank_async(
+    where: FilePath, *, listen: str | None = None, settings: Mapping[str, object] | None = None, **options: Any
+) -> "BankClient":
+    """Return an async client of a bank, for trio and asyncio. `async with` opens the bank, and so does `open`.
+
+    The arguments and errors are those of `open_bank`. The disk never blocks the event loop once this has returned.
+    """
+    from bankd.client.aio import BankClient  # A blocking program loads neither anyio nor asyncio.
+    from bankd.embedded.aio import EmbeddedBank
+
+    if _is_url(where, listen, settings):
+        return BankClient.from_url(os.fspath(where), **options)
+    return EmbeddedBank(_node_for(where, listen, settings, options), **options)
+
+
+def make_node(
+    where: FilePath,
+    *,
+    listen: str | None = None,
+    settings: Mapping[str, object] | None = None,
+    cluster: str | None = None,
+    clock_ns: Callable[[], int] = time.time_ns,
+) -> "EmbeddedNode":
+    """Return the node of a folder or of ":memory:", not opened yet. This is for tools that make their own clients.
+
+    `clock_ns` is the bank's clock, in nanoseconds since 1970 UTC. The other arguments are those of `open_bank`.
+    """
+    if sys.platform == "win32":
+        raise CannotEmbed("an embedded bank needs Linux or macOS (on Windows use WSL, or the URL of a server)")
+    if not __debug__:
+        raise CannotEmbed("a bank guards its state with assertions (run Python without -O and PYTHONOPTIMIZE)")
+    name = os.fspath(where)
+    if not name or _ADDRESS.fullmatch(name):
+        url = f"{SCHEME}://{name or 'HOST:PORT'}"
+        raise ValueError(f"{name!r} is not the name of a folder (give a folder, {MEMORY!r}, or a URL such as {url})")
+    if name != MEMORY and ":" in name and name.lower().strip(": ") == "memory":
+        raise ValueError(f"{name!r} looks like a slip (write {MEMORY!r}, or {'./' + name!r} for a folder of this name)")
+    folder = None if name == MEMORY else Path(name).expanduser().absolute()
+    return EmbeddedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, clock_ns=clock_ns)
+
+
+def _is_url(where: FilePath, listen: str | None, settings: Mapping[str, object] | None) -> bool:
+    if not _URL.match(os.fspath(where)):
+        return False
+    if listen or settings:
+        raise ValueError(
+            "listen and settings are for a bank in this process, and a URL names a server (leave them out)"
+        )
+    return True
+
+
+def _node_for(
+    where: FilePath, listen: str | None, settings: Mapping[str, object] | None, options: Mapping[str, Any]
+) -> "EmbeddedNode":
+    if given := [name for name in ("ca", "certificate", "key", "token") if options.get(name)]:
+        raise ValueError(
+            f"{given[0]} is for a server, and this bank runs in this process (leave it out, or give a URL)"
+        )
+    return make_node(where, listen=listen, settings=settings, cluster=options.get("cluster"))

@@ -1,0 +1,54 @@
+"""The async client of an embedded node, which opens and closes the node with itself.
+
+The node has its own thread even if the program runs on trio. So a sync of its log never blocks the program's tasks, and
+a task that blocks does not hold up the node's other clients.
+"""
+
+from types import TracebackType
+from typing import TYPE_CHECKING, Any
+
+import anyio.to_thread
+
+from bankd.client.aio import BankClient
+
+if TYPE_CHECKING:
+    from bankd.embedded.node import EmbeddedNode
+
+
+class EmbeddedBank(BankClient):
+    """What `open_bank_async` returns for a folder, or for ":memory:"."""
+
+    def __init__(self, node: "EmbeddedNode", **options: Any) -> None:
+        super().__init__(node.address, local_node=node, **options)
+        self._node = node
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
+
+    async def open(self) -> None:
+        """Open the bank, as `async with` does. If this fails or is cancelled, the bank is closed.
+
+        Raises:
+          RuntimeError: the bank is open already.
+          NodeError: the bank cannot start.
+        """
+        await super().open()
+        try:
+            await anyio.to_thread.run_sync(self._node.start().wait_ready, abandon_on_cancel=True)
+        except BaseException:
+            await self.aclose()
+            raise
+
+    async def aclose(self) -> None:
+        """End every waiting call as `BankClient.aclose` does, close the bank, and release its folder.
+
+        This is shielded from cancellation. asyncio's own `task.cancel()` ends only the wait, and the bank still closes.
+        """
+        try:
+            await super().aclose()
+        finally:
+            if (run := self._node.stop()) is not None:
+                with anyio.CancelScope(shield=True):
+                    await anyio.to_thread.run_sync(run.wait_ended)

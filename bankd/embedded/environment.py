@@ -1,0 +1,146 @@
+"""What a node uses of its machine while it is a guest in another program.
+
+It differs from the environment of `bankd serve` in these points:
+
+- The program's clients connect through pairs of sockets. Unless it asks for a port, the node neither listens nor dials.
+- The node changes nothing that the whole process shares: not the garbage collector, and not the limit of open files.
+  It sends nothing to systemd, which would take that for the program's own state.
+- A forked child keeps neither the lock of the folder nor the port (forks.py).
+- Only a bank of one node starts. A member of a cluster needs the ports and certificates that its peers expect.
+"""
+
+import resource
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from socket import SO_SNDBUF, SOL_SOCKET, socket, socketpair
+from typing import Final, Never
+
+import attrs
+import trio
+
+from bankd.client.options import DEFAULT_ENDPOINT, SCHEME
+from bankd.embedded import forks
+from bankd.errors import CannotEmbed
+from bankd.node.io.environment import Environment, system_environment
+from bankd.node.io.sender import AutoResetEvent
+from bankd.node.io.sockets import listen_tcp
+from bankd.node.io.transport import TcpTransport, Transport
+from bankd.node.tasks.run import Listeners
+from bankd.process.descriptors import FILES_WANTED
+from bankd.process.memory import Memory, read_memory
+from bankd.process.service_manager import ServiceManager
+from bankd.snapshot.start import Opened
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.lock import OsLock
+
+BUFFER_BYTES: Final = 256 * 1024  # of each socket of a pair; with less, a batch takes many turns of the two threads
+
+
+class PairListener(trio.abc.Listener[Transport]):
+    """Accepts the connections of clients in this process. It outlives a node that restarts within `serve`."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[socket] = deque()  # the node's ends, until it accepts them
+        self._arrived = AutoResetEvent()
+        self._token: trio.lowlevel.TrioToken | None = None
+
+    def connect(self) -> socket:
+        """Return the client's end of a new connection. Any thread that holds `forks.guard` may call this."""
+        ours, theirs = socketpair()
+        for end in (ours, theirs):
+            end.setblocking(False)
+            end.setsockopt(SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES)
+        self._waiting.append(forks.close_in_children(ours))
+        if self._token is not None:
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(self._arrived.set)
+        return theirs
+
+    async def accept(self) -> Transport:
+        self._token = trio.lowlevel.current_trio_token()
+        await trio.lowlevel.checkpoint()
+        while not self._waiting:
+            await self._arrived.wait()
+        return TcpTransport(trio.SocketStream(trio.socket.from_stdlib_socket(self._waiting.popleft())))
+
+    async def aclose(self) -> None:
+        """Connections that arrive from now on wait for the next start, or for `close_waiting`."""
+
+    def close_waiting(self) -> None:
+        while self._waiting:
+            self._waiting.popleft().close()
+
+
+class FolderDisk(OsDisk):
+    """The real disk, with a lock that no forked child keeps, and whose refusal says how to share a bank."""
+
+    def lock(self, directory: Path) -> OsLock:
+        advice = (
+            f" (a folder can be open only once; to share the bank between processes, serve it with "
+            f"`bankd serve {directory}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
+        )
+        with forks.guard:
+            return forks.close_in_children(OsLock(directory, advice))
+
+
+def guest_environment(disk: Disk, pairs: PairListener, *, listens: bool, clock_ns: Callable[[], int]) -> Environment:
+    """Return the environment for one run of trio. With `listens`, the node also has its port."""
+    system = system_environment()
+    return attrs.evolve(
+        system,
+        listen=partial(_listen, pairs, listens),
+        connect=system.connect if listens else _dial_nothing,
+        disk=disk,
+        read_disk=_read_bank_of_one_node,
+        read_supplies=partial(_read_supplies, disk),
+        wall_ns=clock_ns,
+        # The limit says how many clients the node admits. Without a port there are only the program's own.
+        open_files_max=_open_files_max if listens else lambda: FILES_WANTED,
+        owns_process=False,
+        service_manager=ServiceManager(),
+    )
+
+
+async def _listen(pairs: PairListener, listens: bool, address: str) -> Listeners:
+    return [pairs, *(await listen_tcp(address, _make_socket) if listens else ())]
+
+
+def _make_socket(family: int, kind: int, protocol: int) -> socket:
+    with forks.guard:
+        return forks.close_in_children(socket(family, kind, protocol))
+
+
+async def _dial_nothing(address: str) -> Never:
+    raise OSError(f"{address} is not dialled: this bank was opened without a port")
+
+
+async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: trio.Event) -> Opened:
+    """Read the disk in the node's own thread. A thread that was abandoned would keep the folder locked.
+
+    Raises:
+      CannotEmbed: the node is not the only member of its cluster.
+    """
+    opened = open_disk()
+    identity = opened.identity
+    if opened.addresses.keys() != {identity.node_id} or opened.refill is not None:
+        opened.close()
+        raise CannotEmbed(
+            f"{opened.data_dir.path_text} is node {identity.node_id} of a cluster with other nodes "
+            f"(run it with `bankd serve`, and open the cluster by its URL: {SCHEME}://HOST:PORT,...)"
+        )
+    return opened
+
+
+async def _read_supplies(disk: Disk, path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
+    def read() -> tuple[int, Memory | None]:
+        return disk.free_bytes(Path(path)), read_memory(memory_limit_bytes)
+
+    return await trio.to_thread.run_sync(read, abandon_on_cancel=True)
+
+
+def _open_files_max() -> int:
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return FILES_WANTED if soft == resource.RLIM_INFINITY else soft

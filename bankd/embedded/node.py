@@ -1,0 +1,106 @@
+"""Configure the node of an embedded bank, open and close it, and connect the clients of its process to it."""
+
+import os
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from socket import socket
+from typing import Final
+
+from bankd.config import Config
+from bankd.config.load import GivenValue
+from bankd.config.settings import SETTINGS
+from bankd.embedded import forks
+from bankd.embedded.environment import FolderDisk
+from bankd.embedded.run import CLOSED, Run
+from bankd.errors import ConfigInvalid, Unavailable
+from bankd.node.folder import find_identity, folder_config
+
+# The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
+SEGMENT_SIZE: Final = "2MiB"
+SEGMENT_SIZE_IN_MEMORY: Final = "256KiB"
+# The beginnings of the keys that a program may set. The others are for a server, or follow from the arguments.
+SETTABLE: Final = ("storage.", "limits.", "listen.advertise", "listen.allow_remote_plaintext")
+
+
+class EmbeddedNode:
+    """The node of a folder, or one in memory if `folder` is None. It is the `LocalNode` of its clients.
+
+    It can be opened again after it was closed. Any thread may call its methods.
+
+    Raises:
+      ValueError: `listen`, `cluster` or a setting is invalid.
+      NodeError: the folder holds something else than a bank of one node.
+    """
+
+    def __init__(
+        self,
+        folder: Path | None,
+        *,
+        listen: str | None,
+        settings: Mapping[str, object],
+        cluster: str | None,
+        clock_ns: Callable[[], int],
+    ) -> None:
+        config = _configure(folder, listen, settings, cluster)
+        self.address = config.listen.advertise  # Without `listen` it is only a name.
+        self.clock_ns = clock_ns
+        self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
+        self._run: Run | None = None
+
+    def open(self) -> None:
+        """Start the node unless it is open, and wait until it takes calls. Raises as `Run.wait_ready`."""
+        try:
+            self.start().wait_ready()
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Stop the node, and wait until its folder is free."""
+        if (run := self.stop()) is not None:
+            run.wait_ended()
+
+    def start(self) -> Run:
+        """Do the part of `open` that does not wait."""
+        with forks.guard:
+            self._run = run = self._run or self._new_run()
+        return run
+
+    def stop(self) -> Run | None:
+        """Do the part of `close` that does not wait. Return None if the node was closed already."""
+        with forks.guard:
+            run, self._run = self._run, None
+        if run is not None:
+            run.stop()
+        return run
+
+    def check(self) -> None:
+        self._serving()
+
+    def connect(self) -> socket:
+        with forks.guard:
+            return self._serving().listener.connect()
+
+    def _serving(self) -> Run:
+        run = self._run
+        if run is None:
+            raise Unavailable(CLOSED)
+        if (refusal := run.refusal) is not None:
+            raise Unavailable(refusal)
+        return run
+
+
+def _configure(folder: Path | None, listen: str | None, settings: Mapping[str, object], cluster: str | None) -> Config:
+    """The variables BANKD_* are not read, because they may be meant for a server on the same machine."""
+    if refused := [key for key in settings if key in SETTINGS and not key.startswith(SETTABLE)]:
+        raise ValueError(f"settings {refused[0]}: an embedded bank does not use it (`bankd serve FOLDER` does)")
+    segment_size = SEGMENT_SIZE_IN_MEMORY if folder is None else SEGMENT_SIZE
+    arguments = {"storage.segment_size": segment_size, "listen.address": listen, "cluster.name": cluster}
+    given = [GivenValue(key, value, "argument") for key, value in arguments.items() if value]
+    given += [GivenValue(key, value, "settings") for key, value in settings.items()]
+    identity = find_identity(FolderDisk(), folder) if folder is not None and os.path.isdir(folder) else None
+    try:
+        return folder_config(folder or Path(":memory:"), identity, given)
+    except ConfigInvalid as invalid:
+        raise ValueError(str(invalid)) from None

@@ -1,0 +1,200 @@
+"""Run a node in a thread of another program, from its start to its end.
+
+The thread runs `serve` on an event loop of its own, as `bankd serve` does in its main thread. Only the environment
+differs (environment.py). An error that would end a node's process ends the thread. From then on, a client that connects
+is told the cause.
+
+Invariant: each connection to `Run.listener` is served by the node, or is closed after the cause is known. So no client
+waits for a node that has ended.
+"""
+
+import atexit
+import logging
+import os
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from bankd.client.options import DEFAULT_ENDPOINT, SCHEME
+from bankd.config import Config
+from bankd.embedded import forks
+from bankd.embedded.environment import FolderDisk, PairListener, guest_environment
+from bankd.embedded.memory_disk import MemoryDisk
+from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
+from bankd.node.driver.node import Node
+from bankd.node.io.error_text import innermost, only_error
+from bankd.node.monitor.health import Health
+from bankd.node.serve import serve
+from bankd.node.tasks.readiness import can_read
+
+log = logging.getLogger("bankd.embedded")
+
+POLL_S: Final = 0.001  # between two looks at a node that begins or ends
+
+CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
+
+
+class Run:
+    """One start of a node: its thread, which begins at once, and the way in which that ended."""
+
+    def __init__(self, config: Config, folder: Path | None, *, listens: bool, clock_ns: Callable[[], int]) -> None:
+        self.listener = PairListener()
+        self._config, self._folder, self._listens, self._clock_ns = config, folder, listens, clock_ns
+        self._process = os.getpid()
+        self._stop_asked = trio.Event()
+        self._token: trio.lowlevel.TrioToken | None = None
+        self._is_stopped = False
+        self._is_ready = False
+        self._settled = threading.Event()  # It is set when the node is ready, or has ended.
+        self._ended = threading.Event()
+        self._failure: BaseException | None = None
+        self._refusal: Refusal | None = None
+        # The thread is a daemon, because Python waits for other threads before it calls `_close_all`.
+        threading.Thread(target=self._main, name="bank", daemon=True).start()
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """Why the node takes no connections from this process, or None if it does."""
+        return self._refusal if self._process == os.getpid() else _forked(self._folder, self._process)
+
+    def wait_ready(self) -> None:
+        """Wait until the node has applied its log and takes calls.
+
+        Raises:
+          NodeError: it could not start.
+          Unavailable: it belongs to the parent of this process.
+        """
+        if self._process != os.getpid():
+            raise Unavailable(_forked(self._folder, self._process))
+        self._settled.wait()
+        if self._failure is not None and not self._is_ready:
+            raise self._failure
+
+    def stop(self) -> None:
+        """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
+        with forks.guard:
+            self._is_stopped = True
+            if self._token is not None and self._process == os.getpid():
+                with suppress(trio.RunFinishedError):
+                    self._token.run_sync_soon(self._stop_asked.set)
+
+    def wait_ended(self) -> None:
+        if self._process == os.getpid():
+            self._ended.wait()
+
+    # The node's thread
+
+    def _main(self) -> None:
+        _runs.add(self)
+        failure: BaseException | None = None
+        try:
+            trio.run(self._serve)
+        except BaseException as error:
+            failure = _cause_of(error)
+        with forks.guard:
+            self._failure = failure
+            self._refusal = CLOSED if failure is None else _failed(failure)
+            self.listener.close_waiting()
+        try:
+            if failure is not None and self._is_ready:  # Otherwise `wait_ready` raises it.
+                bug = None if isinstance(failure, NodeError) else failure
+                log.error("bank_closed why=%r", self._refusal.message, exc_info=bug)
+        finally:
+            _runs.discard(self)
+            self._ended.set()
+            self._settled.set()
+
+    async def _serve(self) -> None:
+        with forks.guard:
+            self._token = trio.lowlevel.current_trio_token()
+            if self._is_stopped:
+                return
+        disk = MemoryDisk() if self._folder is None else FolderDisk()
+        environment = guest_environment(disk, self.listener, listens=self._listens, clock_ns=self._clock_ns)
+        health, shutdown = Health(self._config), trio.Event()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._shut_down_when_asked, health, shutdown)
+            await serve(
+                self._config,
+                environment,
+                shutdown,
+                health=health,
+                on_started=lambda node: nursery.start_soon(self._settle, node),
+            )
+            nursery.cancel_scope.cancel()
+
+    async def _shut_down_when_asked(self, health: Health, shutdown: trio.Event) -> None:
+        """Finish a snapshot first, which a server would give up.
+
+        Otherwise a bank that is only ever open for a moment would never have one, and each start would take longer.
+        """
+        await self._stop_asked.wait()
+        with trio.move_on_after(self._config.limits.drain_timeout_s):
+            while health.node is not None and _takes_snapshot(health.node):  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
+        shutdown.set()
+
+    async def _settle(self, node: Node) -> None:
+        """Make the node lead, and report it ready when it has done what it would have done while it was closed."""
+        node.replica.raft.campaign_if_alone()
+        node.loop.wake()
+        await _wait_until(node, lambda: True)
+        # This takes at least one more turn, in which the leader of a new cluster raises its version.
+        await _wait_until(node, lambda: _is_up_to_date(node, self._clock_ns()))
+        self._is_ready = True
+        self._settled.set()
+
+
+async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
+    """Wait until the node has answered a read and the condition holds, or until waiting cannot help."""
+    while not (node.replica.is_stuck or node.draining or (await can_read(node) and is_reached())):  # noqa: ASYNC110
+        await trio.sleep(POLL_S)
+
+
+def _is_up_to_date(node: Node, time_ns: int) -> bool:
+    """Whether the cluster version is in effect, and no hold is due. A node without room cannot end holds."""
+    raft, expiry_ns = node.replica.raft, node.replica.ledger.next_expiry_ns
+    is_due = expiry_ns is not None and expiry_ns <= time_ns and not node.supplies.short_of
+    return raft.committed_version == raft.configuration.version and not is_due
+
+
+def _takes_snapshot(node: Node) -> bool:
+    snapshots = node.replica.snapshots
+    return snapshots.in_progress_index is not None or snapshots.is_due or snapshots.can_forget
+
+
+def _cause_of(error: BaseException) -> BaseException:
+    """Return the one error that explains why a node ended, or the whole group if there is none."""
+    if isinstance(innermost(error), MemoryError):
+        return OutOfMemory()
+    return only_error(error, NodeError) or error
+
+
+def _failed(cause: BaseException) -> Refusal:
+    if isinstance(cause, NodeError):
+        return Refusal(Code.UNAVAILABLE, cause.reason, f"the bank has closed: {cause}")
+    message = f"the bank has closed: {innermost(cause)!r} (this is a bug in bank-cluster; please report it)"
+    return Refusal(Code.UNAVAILABLE, NodeError.reason, message)
+
+
+def _forked(folder: Path | None, parent: int) -> Refusal:
+    message = (
+        f"the bank runs in the process with pid {parent}, and a forked child cannot use it (to share a bank between "
+        f"processes, serve it with `bankd serve {folder or 'FOLDER'}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
+    )
+    return Refusal(Code.UNAVAILABLE, "FORKED", message)
+
+
+_runs: Final[set[Run]] = set()  # whose threads have not ended
+
+
+@atexit.register
+def _close_all() -> None:
+    """Close the banks that the program has left open. Without this they end as in a crash, which loses nothing."""
+    for run in _runs.copy():
+        run.stop()
+        run.wait_ended()

@@ -1,0 +1,30 @@
+"""The blocking client of an embedded node, which opens and closes the node with itself."""
+
+from typing import TYPE_CHECKING, Any, Self
+
+from bankd.client.sync import SyncBankClient
+
+if TYPE_CHECKING:
+    from bankd.embedded.node import EmbeddedNode
+
+
+class SyncEmbeddedBank(SyncBankClient):
+    """What `open_bank` returns for a folder, or for ":memory:"."""
+
+    def __init__(self, node: "EmbeddedNode", **options: Any) -> None:
+        super().__init__(node.address, local_node=node, **options)
+        self._node = node
+
+    def __enter__(self) -> Self:
+        self._node.open()
+        return super().__enter__()
+
+    def close(self) -> None:
+        """Close the bank and release its folder, once no other thread is in a call.
+
+        Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty.
+        """
+        try:
+            super().close()
+        finally:
+            self._node.close()
