@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.in_process.harness.faults import Faults
+from bankd.testing.world.faults import Faults
+from bankd.testing.world.world import ELECTION_TIMEOUT_S, Settings
 from tests.in_process.harness.verdict import judge
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, Settings, World, run
+from tests.in_process.harness.world import World, run
 
 HERE = Path(__file__).parent
 SEED_DEFAULT = 1

@@ -13,13 +13,14 @@ from bankd.simulator.history.decisions import Report
 from bankd.simulator.history.records import Record
 from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
+from bankd.testing.world.fault_sequence import FaultSequence
+from bankd.testing.world.faults import Faults
+from bankd.testing.world.world import NEVER, Settings
 from bankd.types import NodeId
-from tests.in_process.harness.fault_sequence import FaultSequence
-from tests.in_process.harness.faults import Faults
 from tests.in_process.harness.operator import Operator
 from tests.in_process.harness.verdict import judge
 from tests.in_process.harness.workload import Workload
-from tests.in_process.harness.world import NEVER, PATIENT, Settings, World, run
+from tests.in_process.harness.world import PATIENT, World, run
 
 SECONDS = 25  # of faults; then all is mended
 REST_S = 5.0

@@ -8,9 +8,9 @@ import trio
 
 from bankd.config.settings import LimitsSection
 from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.in_process.harness.client import OK, open_two
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 BURST = 100
 TIGHT = LimitsSection(max_in_flight=20, drain_timeout_s=5.0)

@@ -7,9 +7,9 @@ import trio
 
 from bankd.cluster_view import checks_of, view_of
 from bankd.node.driver.view import node_status
+from bankd.testing.world.host import EPOCH_NS
+from bankd.testing.world.world import ELECTION_TIMEOUT_S, address_of
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.host import EPOCH_NS
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, address_of
 
 S = 10**9
 DAY = 86_400 * S

@@ -7,8 +7,10 @@ from bankd.node.driver.view import node_status
 from bankd.node.peers.links import RETRY_S_MAX
 from bankd.simulator.history.records import Moved
 from bankd.simulator.world.plans.plan import DiskOdds
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from tests.in_process.harness.client import OK, open_two
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
+
+pytestmark = pytest.mark.long
 
 TRANSFERS = 20
 UNHARMED_S = 0.05

@@ -4,11 +4,12 @@ Both would write what a quorum relies on, each in its own log.
 """
 
 import attrs
+import pytest
 import trio
 
 from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 LONG_S = 5 * ELECTION_TIMEOUT_S
 
@@ -38,6 +39,7 @@ async def test_copy_that_runs_beside_its_original_changes_nothing(cluster, clien
     await double.kill()
 
 
+@pytest.mark.long
 async def test_what_a_copy_has_acknowledged_is_not_forgotten_with_it(cluster, client, faults):
     await open_two(client)
     leader, (original, other) = await cluster.wait_leader(), cluster.followers()
@@ -58,6 +60,7 @@ async def test_what_a_copy_has_acknowledged_is_not_forgotten_with_it(cluster, cl
     assert await client.balance("b") == BalanceFound(42)
 
 
+@pytest.mark.long
 async def test_copy_that_was_refilled_is_accepted_or_refused_by_its_start(cluster, client, faults):
     """While it was refilled, others may have met a process of its name that went on from what the copy lacks."""
     await open_two(client)

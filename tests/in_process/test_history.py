@@ -10,6 +10,7 @@ from bankd.node.tasks import history_repair
 from bankd.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.snapshot import manager
+from bankd.storage.files.file_names import REFERENCES_SUFFIX
 from bankd.types import NodeId
 from tests.in_process.harness.client import open_two
 from tests.in_process.test_upgrades import install
@@ -134,6 +135,46 @@ async def test_a_start_logs_that_it_has_made_a_missing_id_index_again(cluster, f
     await cluster.start()
     [logged] = [message for message in caplog.messages if message.startswith("id_index")]
     assert logged.startswith("id_index_damaged history_files=")
+
+
+def reference_segments(cluster, name):
+    return [path for path in files_of(cluster, name, ".ids") if path.name.endswith(REFERENCES_SUFFIX)]
+
+
+async def test_references_are_found_while_their_index_is_lost_and_the_nodes_make_it_again(  # K47
+    cluster, faults, client, caplog
+):
+    async def require_found():
+        for newest_first in (False, True):
+            found = [one.tx_id async for one in client.bank.iter_transfers(reference="r1", newest_first=newest_first)]
+            assert found == [f"t{number}" for number in range(1, 30, 4)][:: -1 if newest_first else 1]
+
+    def delete_segments():
+        for name in cluster.node_ids:
+            for segment in reference_segments(cluster, name):
+                cluster.hosts[name].disk.unlink(segment)
+
+    def logged(event):
+        return sum(message.startswith(event) for message in caplog.messages)
+
+    caplog.set_level("INFO")
+    await open_two(client)
+    for number in range(30):
+        await client.move("a", "b", 1, tx_id=f"t{number}", reference=f"r{number % 4}")
+    await cluster.wait_until(lambda: all(len(reference_segments(cluster, name)) == 3 for name in cluster.node_ids))
+    await wait_filed(cluster, 3 * FILE_ROWS)
+    await require_found()
+    delete_segments()
+    await require_found()
+    await cluster.wait_until(lambda: any(len(reference_segments(cluster, name)) == 3 for name in cluster.node_ids))
+    assert logged("reference_index_damaged")
+    await faults.kill(*cluster.node_ids)
+    delete_segments()  # as in the data of a program without this index
+    caplog.clear()
+    await cluster.start()
+    await require_found()
+    await cluster.wait_until(lambda: logged("references_indexed what='3 history files'") == 3)
+    assert not logged("reference_index_damaged")
 
 
 async def test_restarted_nodes_know_what_is_in_files(cluster, faults, client):

@@ -7,12 +7,14 @@ from bankd.client.core.connection import SILENCE_S_MAX
 from bankd.driver.spare_appends import HOLD_NS_MAX
 from bankd.node.peers.links import OUTBOX_BYTES_MAX
 from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
+
+pytestmark = pytest.mark.long
 
 BROKEN_WAYS = pytest.mark.parametrize("broken", ["both ways", "from it", "to it"])
 

@@ -11,8 +11,10 @@ import trio
 from bankd.errors import BankError, NodeRemoved
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from bankd.types import NodeId, Stale
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
+
+pytestmark = pytest.mark.long
 
 N1, N2, N3, N4, N5 = map(NodeId, ("n1", "n2", "n3", "n4", "n5"))
 CHANGE_S = 20.0

@@ -10,6 +10,7 @@ from bankd.errors import HandshakeRefused, JoinRefused
 from bankd.node.driver.loop import monotonic_ns
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
+from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, NodeId, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame
@@ -17,8 +18,6 @@ from bankd.wire.hello import Endpoint, Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.peers.gossip_codec import encode_gossip_message
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.harness.client import CLUSTER
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
 
 N4 = NodeId("n4")
 NOTICED_S = 30.0  # far more than the mesh needs

@@ -4,12 +4,14 @@ import pytest
 import trio
 
 from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, NodeId
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
+
+pytestmark = pytest.mark.long
 
 STOPPED = pytest.mark.parametrize("stop", ["freeze", "keep_busy"])
 

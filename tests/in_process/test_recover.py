@@ -7,7 +7,7 @@ import trio
 
 from bankd.offline.recover import serve_until_member
 from bankd.snapshot.start import as_joining
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S
+from bankd.testing.world.world import ELECTION_TIMEOUT_S
 from tests.in_process.test_members import works
 
 

@@ -11,8 +11,8 @@ from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.manager import SENT_BYTES
 from bankd.snapshot.start import open_disk
+from bankd.testing.world.world import address_of
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.world import address_of
 
 SNAPSHOT_EVERY = 4
 ENTRIES = 4 * SNAPSHOT_EVERY
@@ -67,6 +67,7 @@ async def watch_rejoin(cluster, node_id):
     return seen[:-1] if seen[-1] == 0 else seen
 
 
+@pytest.mark.long
 async def test_snapshot_continues_at_the_same_offset_when_its_connection_is_cut(cluster, faults, client):  # R16
     leader, away = await cluster.wait_leader(), cluster.followers()[0]
     await faults.kill(away)

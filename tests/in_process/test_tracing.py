@@ -3,16 +3,16 @@
 import pytest
 import trio
 
-from bankd.client.core import calls
+from bankd.client.core import cluster_calls
 from bankd.pb import wire_pb2
 from bankd.simulator.history.records import Opened
+from bankd.testing.world.world import address_of
 from bankd.tracing.spans import TRACE_BYTES_MAX
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Feature
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.client import open_two
-from tests.in_process.harness.world import address_of
 from tests.node.scenarios import in_world
 from tests.tracing.recorded import CLIENT, INTERNAL, SERVER
 from tests.tracing.recorded import spans as spans
@@ -55,7 +55,7 @@ async def test_call_that_a_follower_forwards_has_a_span_on_both_nodes(spans, clu
     [leader], follower = cluster.leaders(), cluster.followers()[0]
     async with client.bank._driver.pinned_to(address_of(follower)) as driver:
         with spans.tracer.start_as_current_span("upgrade"):
-            await driver.run(calls.upgrade(), 5.0)
+            await driver.run(cluster_calls.upgrade(), 5.0)
     [forwarded] = spans.below(spans.below(spans.named("upgrade"))[0])
     [served] = spans.below(forwarded)
     assert (node_of(forwarded), node_of(served)) == (follower, leader)

@@ -7,15 +7,15 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, JoinRefused
 from bankd.node.driver.view import node_status
 from bankd.simulator.history.records import Moved, Opened, Refused
+from bankd.testing.world.world import ELECTION_TIMEOUT_S, address_of
 from bankd.types import NodeId
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, address_of
 
 N1, N2, N3, N4 = map(NodeId, ("n1", "n2", "n3", "n4"))
 OLD, NEW = 1, CLUSTER_VERSION_NEWEST  # the cluster versions that a program reads
 
-pytestmark = pytest.mark.world(reads=OLD)
+pytestmark = [pytest.mark.world(reads=OLD), pytest.mark.long]
 
 
 async def install(cluster, reads, *names):

@@ -17,6 +17,7 @@ from bankd.node.monitor.dashboard import FILES
 
 ROOT = Path(__file__).parents[2]
 ASK_GATEWAY = Path(__file__).with_name("ask_gateway.py")
+APPLICATION = Path(__file__).with_name("application.py")
 SECONDS_MAX = 600  # against a process that hangs
 # What a user's shell has: no settings of ours, and no checkout on the path.
 ENVIRONMENT = {
@@ -55,7 +56,10 @@ def wheel(tmp_path_factory):
 @pytest.mark.parametrize("versions", ["highest", "lowest-direct"])
 def test_an_installed_wheel_runs_the_tour_and_a_gateway(tmp_path, wheel, versions):
     # The requirements are named as well: the "direct" ones are otherwise the wheel alone.
-    programs = install(tmp_path, "--resolution", versions, "--requirements", ROOT / "pyproject.toml", wheel)
+    requirements = ("--requirements", ROOT / "pyproject.toml", "--extra", "parquet")
+    programs = install(tmp_path, "--resolution", versions, *requirements, wheel)
+    export = ("export", "books", "--format", "parquet", "--backup", ROOT / "tests/compatibility/backups/version-8.snap")
+    assert "72 rows added" in run(tmp_path, programs / "bankctl", *export)
     answers = run(tmp_path, programs / "python", ASK_GATEWAY)
     assert "Check answered" in answers
     if versions == "highest":
@@ -68,6 +72,14 @@ def test_an_installed_wheel_runs_the_tour_and_a_gateway(tmp_path, wheel, version
 def test_the_package_installs_from_a_git_url_and_runs_the_tour(tmp_path):
     programs = install(tmp_path, f"git+{ROOT.as_uri()}")
     assert "every balance is right" in run(tmp_path, programs / "bankd", "demo", "--tour")
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_an_installed_wheel_gives_its_fixtures_to_an_application_under_every_async_plugin(tmp_path, wheel):
+    programs = install(tmp_path, wheel, "pytest", "pytest-asyncio", "pytest-trio", "fastapi", "httpx")
+    (tmp_path / "test_application.py").write_text(APPLICATION.read_text())
+    assert "7 passed" in run(tmp_path, programs / "pytest", "--strict-markers", "test_application.py")
 
 
 def test_the_wheel_has_the_files_of_the_dashboard(wheel):

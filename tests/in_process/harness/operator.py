@@ -14,9 +14,8 @@ from bankd.client.aio import ClusterAdmin
 from bankd.config.settings import ClusterSection
 from bankd.errors import BankError, NodeRemoved
 from bankd.status import MembershipReport
+from bankd.testing.world.world import CLUSTER, address_of
 from bankd.types import NodeId
-from tests.in_process.harness.client import CLUSTER
-from tests.in_process.harness.world import address_of
 
 GAP_MS_MAX = 3_000
 TRY_S = 4.0

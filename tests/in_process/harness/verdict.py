@@ -19,9 +19,9 @@ from bankd.snapshot.history_reads import HistoryFiles, apply_entry
 from bankd.snapshot.restore import Restored
 from bankd.snapshot.start import open_disk
 from bankd.storage.log.recovery import Recovered
+from bankd.testing.world.world import ELECTION_TIMEOUT_S, PATIENCE_S
 from bankd.types import ROW_ID_CONFLICT, LogIndex
 from bankd.wire.entries import decode_batch
-from tests.in_process.harness.world import ELECTION_TIMEOUT_S, PATIENCE_S
 
 DRIFT_PPM_MAX = 200_000  # worlds have clocks that run fast or slow by as much as a tenth, and more
 FINDINGS_SHOWN = 10

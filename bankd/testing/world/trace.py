@@ -9,12 +9,12 @@ LINES_KEPT = 40
 
 
 class Trace:
-    def __init__(self):
+    def __init__(self) -> None:
         self._hash = hashlib.blake2b(digest_size=16)
-        self._lines = deque(maxlen=LINES_KEPT)
+        self._lines = deque[str](maxlen=LINES_KEPT)
         self.count = 0
 
-    def note(self, *what):
+    def note(self, *what: object) -> None:
         """One thing that happened. `what` must read the same in every run: no address, no order of a set."""
         line = f"{trio.current_time():10.6f} {' '.join(map(str, what))}"
         self._hash.update(line.encode())
@@ -22,8 +22,8 @@ class Trace:
         self.count += 1
 
     @property
-    def digest(self):
+    def digest(self) -> str:
         return self._hash.hexdigest()
 
-    def last_lines(self):
+    def last_lines(self) -> str:
         return "\n".join(self._lines)

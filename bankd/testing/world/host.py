@@ -3,21 +3,28 @@
 The process is the product's own `serve`, whole, in an `Environment` of in-memory wires and a simulated disk.
 """
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import trio
 
+from bankd.config import Config
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.node.driver.node import Node
+from bankd.node.io.disk import Committer, OnDurable, OnFailed
 from bankd.node.io.environment import Environment
 from bankd.node.io.error_text import innermost
 from bankd.node.serve import serve
 from bankd.process.memory import Memory
 from bankd.simulator.world.disk import SimDisk
+from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
-from tests.in_process.harness.committer import NS_PER_S, LoopCommitter
-from tests.in_process.harness.network import MemoryPoller
-from tests.in_process.harness.scheduler import Process
+from bankd.snapshot.start import Opened
+from bankd.storage.log.wal import Wal
+from bankd.testing.world.committer import NS_PER_S, LoopCommitter
+from bankd.testing.world.network import MemoryPoller, Network
+from bankd.testing.world.scheduler import Process
 
 EPOCH_NS = 1_700_000_000_000_000_000
 FREE_BYTES = 2**40
@@ -27,16 +34,16 @@ MEMORY = Memory(used_bytes=2**26, left_bytes=2**32)
 class SideLoop:
     """In the place of a thread: the event loop itself, in the time that the disk takes."""
 
-    def __init__(self, disk):
+    def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
         self._one_at_a_time = trio.Lock()
 
-    async def run(self, call):
+    async def run(self, call: Callable[[], None]) -> None:
         async with self._one_at_a_time:
             call()
             await trio.sleep(self._disk.take_elapsed() / NS_PER_S)
 
-    async def close(self):
+    async def close(self) -> None:
         """There is no call under way when the process ends: the loop itself would be in it."""
 
 
@@ -45,6 +52,8 @@ class Host:
 
     Attributes that a test sets:
       wall_offset_ns: how far its wall clock is off.
+      wall_ns: another wall clock, in the place of the one that follows the world's time.
+      owns_process: whether its node may tune the garbage collector.
       inline: on this disk small writes are made in the event loop's own task.
       free_bytes: what its file system says; an exception is raised instead.
       memory: what its process uses, and can still get.
@@ -55,53 +64,55 @@ class Host:
       serve_node: what its process does in the place of `serve`; it is up when that has ended.
     """
 
-    def __init__(self, config, network, seed, disk_odds):
+    def __init__(self, config: Config, network: Network, seed: int, disk_odds: DiskOdds) -> None:
         self.config = config
         self.name = config.node.id
         self.disk = SimDisk(Stream(seed, f"disk {self.name}"), disk_odds)
-        self.node = None
+        self.node: Node | None = None
         self.down = True  # no process runs
         self.process = Process(self.name)
         self.shutdown = trio.Event()
         self.stopped = trio.Event()
-        self.failure = None
+        self.failure: BaseException | None = None
         self.wall_offset_ns = 0
+        self.wall_ns: Callable[[], int] = self._wall_ns
+        self.owns_process = True
         self.inline = False
-        self.free_bytes = FREE_BYTES
+        self.free_bytes: int | Exception = FREE_BYTES
         self.open_files_max = 10_000
         self.memory = MEMORY
         self.reads = CLUSTER_VERSION_NEWEST
         self.history_file_rows = FILE_ROWS
         self.may_fail = False
-        self.close_fails_with = None
-        self.serve_node = None
+        self.close_fails_with: Exception | None = None
+        self.serve_node: Callable[[Config, Environment, trio.Event], Awaitable[object]] | None = None
         self.let_go_of_its_directory = False  # the last process did, before its end
         self._network = network
-        self._committer = None
+        self._committer: LoopCommitter | None = None
         self._random = Stream(seed, f"node {self.name}")
-        self._scopes = []
+        self._scopes: list[tuple[Process, trio.CancelScope]] = []
         self._up = trio.Event()  # it serves, or has ended
 
     @property
-    def running(self):
+    def running(self) -> bool:
         """Whether it serves."""
         return self.node is not None
 
     @property
-    def runs_on_a_failed_disk(self):
+    def runs_on_a_failed_disk(self) -> bool:
         """Whether its process continues, and is not held up, although the disk failed under it."""
         committer = self._committer
         failed = committer is not None and committer.failed and committer.process is self.process
         return failed and not self.down and self.process.loop_runs
 
     @property
-    def committer(self):
+    def committer(self) -> LoopCommitter:
         assert self._committer is not None, f"{self.name} never ran"
         return self._committer
 
     # What the world does with it
 
-    async def start(self, nursery):
+    async def start(self, nursery: trio.Nursery) -> None:
         """Start the process, if none runs, and wait until it serves or has ended."""
         if not self.down:
             await self._up.wait()
@@ -113,29 +124,29 @@ class Host:
         nursery.start_soon(self._run, self.process, self.stopped, name=f"node {self.name}")
         await self._up.wait()
 
-    def started(self, node):
+    def started(self, node: Node) -> None:
         """Called by the node itself once it serves, and again after a restart of its own."""
         self.node = node
         self._up.set()
 
-    async def kill(self):
+    async def kill(self) -> None:
         """SIGKILL: its files stay as written, and the kernel closes its connections."""
         await self._end()
         self.disk.end_process()
         self._network.process_died(self.process)
 
-    async def lose_power(self):
+    async def lose_power(self) -> None:
         """Its disk keeps what was synced and any part of the rest, and its connections stay open."""
         await self._end()
         self.disk.lose_power()
         self._network.power_lost(self.process)
 
-    async def shut_down(self):
+    async def shut_down(self) -> None:
         """SIGTERM; returns when the process has ended, in whatever way."""
         self.shutdown.set()
         await self.stopped.wait()
 
-    def flip_bit_in_log(self):
+    def flip_bit_in_log(self) -> None:
         """Of a record in the first segment, behind which there are others. No process may run."""
         files = self.disk.copy()
         path = min(path for path in files if path.suffix == ".wal")
@@ -143,13 +154,13 @@ class Host:
         data[600] ^= 1
         self.disk.restore({**files, path: bytes(data)})
 
-    def clear_away(self):
+    def clear_away(self) -> None:
         """The world ends: let every process that ever ran here unwind."""
         for process, scope in self._scopes:
             process.clear_away()
             scope.cancel()
 
-    async def _end(self):
+    async def _end(self) -> None:
         self.process.kill()
         self.down = True
         if self._committer is not None:
@@ -161,7 +172,7 @@ class Host:
 
     # The process
 
-    async def _run(self, process, stopped):
+    async def _run(self, process: Process, stopped: trio.Event) -> None:
         process.enter()
         try:
             with trio.CancelScope() as scope:
@@ -182,7 +193,7 @@ class Host:
                 self._network.process_died(process)
             stopped.set()
 
-    def _environment(self, process):
+    def _environment(self, process: Process) -> Environment:
         return Environment(
             listen=partial(self._network.listen, process=process),
             connect=partial(self._network.connect, process=process),
@@ -193,35 +204,36 @@ class Host:
             worker_thread=partial(SideLoop, self.disk),
             close=partial(self._close, process),
             read_supplies=self._read_supplies,
-            wall_ns=self._wall_ns,
+            wall_ns=self.wall_ns,
             random=self._random,
             new_u64=self._random.u64,
             open_files_max=lambda: self.open_files_max,
             cluster_version_max=self.reads,
             history_file_rows=self.history_file_rows,
+            owns_process=self.owns_process,
         )
 
-    def _commit(self, process, wal, on_durable, on_failed):
+    def _commit(self, process: Process, wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> LoopCommitter:
         self._committer = LoopCommitter(
             wal, on_durable, on_failed,
             process=process, disk=self.disk, timers=self._network.timers, inline=self.inline,
         )  # fmt: skip
         return self._committer
 
-    async def _read_disk(self, open_disk, _shutdown):
+    async def _read_disk(self, open_disk: Callable[[], Opened], _shutdown: trio.Event) -> Opened:
         return open_disk()
 
-    async def _close(self, process, committer):
+    async def _close(self, process: Process, committer: Committer) -> None:
         if process is not self.process:
             return  # killed long ago, and cleared away only now
         if self.close_fails_with is not None:
             raise self.close_fails_with
         committer.close()
 
-    async def _read_supplies(self, _path, _memory_limit_bytes):
+    async def _read_supplies(self, _path: str, _memory_limit_bytes: int | None) -> tuple[int, Memory]:
         if isinstance(self.free_bytes, Exception):
             raise self.free_bytes
         return self.free_bytes, self.memory
 
-    def _wall_ns(self):
+    def _wall_ns(self) -> int:
         return EPOCH_NS + self.wall_offset_ns + int(trio.current_time() * 1e9)

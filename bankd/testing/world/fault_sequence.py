@@ -1,8 +1,13 @@
 """Faults one after the other, drawn from a stream: what, to whom, and for how long."""
 
+from collections.abc import Awaitable, Callable
+
 import trio
 
-from tests.in_process.harness.faults import Faults
+from bankd.simulator.world.random import Stream
+from bankd.testing.world.faults import Faults
+from bankd.testing.world.world import World
+from bankd.types import NodeId
 
 LASTS_MS_MAX = 5_000
 GAP_MS_MAX = 1_500
@@ -17,50 +22,57 @@ OPERATIONS = ("sync", "pwrite")
 class FaultSequence:
     """One sequence of faults. Several may run together, each with `Faults` of its own."""
 
-    def __init__(self, world, stream):
+    def __init__(self, world: World, stream: Stream, *, clocks_jump: bool = True) -> None:
         self._world = world
         self._stream = stream
         self._faults = Faults(world)
-        self.spans_s = []  # when each fault began and ended
+        self.spans_s: list[tuple[float, float]] = []  # when each fault began and ended
         every = (
             self._split, self._isolate_leader, self._one_way, self._bridge, self._clog, self._delay, self._flap,
             self._harm_bytes, self._lose_client, self._kill, self._power_loss, self._blackout, self._freeze,
             self._busy, self._hang_disk, self._slow_disk, self._fail_disk, self._fill_disk, self._terminate,
-            self._jump_clock,
+            *([self._jump_clock] if clocks_jump else []),
         )  # fmt: skip
         # Each run has its own mix; the loss of all power is in each, for nothing else shows what was not durable.
         self._kinds = [*(kind for kind in every if stream.chance(400_000)), self._blackout]
 
-    async def run(self):
+    async def run(self) -> None:
         """Until cancelled; what is under way then is left for `Faults.end_all`."""
         while True:
             await trio.sleep(self._stream.below(GAP_MS_MAX) / 1000)
-            kind = self._stream.pick(self._kinds)
-            self._world.trace.note("fault", kind.__name__)
-            began_s = trio.current_time()
-            try:
-                await kind()
-            finally:
-                self.spans_s.append((began_s, trio.current_time()))
+            await self.inject(self.draw())
 
-    async def end_all(self):
+    def draw(self) -> Callable[[], Awaitable[None]]:
+        """Return the next kind of fault."""
+        return self._stream.pick(self._kinds)
+
+    async def inject(self, kind: Callable[[], Awaitable[None]]) -> None:
+        """Begin a fault, let it last, and end it."""
+        self._world.trace.note("fault", kind.__name__)
+        began_s = trio.current_time()
+        try:
+            await kind()
+        finally:
+            self.spans_s.append((began_s, trio.current_time()))
+
+    async def end_all(self) -> None:
         await self._faults.end_all()
 
     # Links
 
-    async def _split(self):
+    async def _split(self) -> None:
         group = self._stream.shuffled(self._world.node_ids)[: self._stream.between(1, len(self._world.node_ids) // 2)]
         self._faults.partition(group)
         await self._last()
         self._faults.heal()
 
-    async def _isolate_leader(self):
+    async def _isolate_leader(self) -> None:
         if leaders := self._world.leaders():
             self._faults.partition(leaders[0])
             await self._last()
             self._faults.heal()
 
-    async def _one_way(self):
+    async def _one_way(self) -> None:
         if self._stream.chance(500_000):
             self._faults.partition_one_way(self._node())
         else:
@@ -69,7 +81,7 @@ class FaultSequence:
         await self._last()
         self._faults.heal()
 
-    async def _bridge(self):
+    async def _bridge(self) -> None:
         """All but one node in two halves that only that one reaches."""
         _, *rest = self._stream.shuffled(self._world.node_ids)
         half = len(rest) // 2
@@ -77,17 +89,17 @@ class FaultSequence:
         await self._last()
         self._faults.heal()
 
-    async def _clog(self):
+    async def _clog(self) -> None:
         self._faults.stall(self._node())
         await self._last()
         self._faults.unstall()
 
-    async def _delay(self):
+    async def _delay(self) -> None:
         self._faults.delay(self._node(), by_s=self._stream.below(DELAY_MS_MAX) / 1000)
         await self._last()
         self._faults.end_delays()
 
-    async def _flap(self):
+    async def _flap(self) -> None:
         one, other = self._stream.shuffled(self._world.node_ids)[:2]
         for _ in range(FLAPS):
             self._faults.drop(one, other)
@@ -96,48 +108,48 @@ class FaultSequence:
             self._faults.heal()
             await trio.sleep(self._stream.below(1000) / 1000)
 
-    async def _harm_bytes(self):
+    async def _harm_bytes(self) -> None:
         for _ in range(FLAPS):
             one, other = self._stream.shuffled([*self._world.node_ids, "c1", "c2"])[:2]
             harm = self._faults.cut if self._stream.chance(500_000) else self._faults.flip
             harm(one, other, after_bytes=self._stream.below(BYTES_MAX))
             await trio.sleep(self._stream.below(500) / 1000)
 
-    async def _lose_client(self):
+    async def _lose_client(self) -> None:
         self._faults.partition(self._stream.pick(("c1", "c2")), self._node())
         await self._last()
         self._faults.heal()
 
     # Processes
 
-    async def _kill(self):
+    async def _kill(self) -> None:
         victim = self._node()
         await self._faults.kill(victim)
         await self._last()
         await self._world.start(victim)
 
-    async def _power_loss(self):
+    async def _power_loss(self) -> None:
         victim = self._node()
         await self._faults.lose_power(victim)
         await self._last()
         await self._world.start(victim)
 
-    async def _blackout(self):
+    async def _blackout(self) -> None:
         await self._faults.lose_power(*self._world.node_ids)
         await trio.sleep(self._stream.below(1000) / 1000)
         await self._world.start()
 
-    async def _freeze(self):
+    async def _freeze(self) -> None:
         self._faults.freeze(self._node())
         await self._last()
         await self._faults.thaw()
 
-    async def _busy(self):
+    async def _busy(self) -> None:
         self._faults.keep_busy(self._node())
         await self._last()
         await self._faults.thaw()
 
-    async def _terminate(self):
+    async def _terminate(self) -> None:
         host = self._world.hosts[self._node()]
         if host.running:
             with trio.move_on_after(LASTS_MS_MAX / 1000):
@@ -148,37 +160,37 @@ class FaultSequence:
 
     # Disks and clocks
 
-    async def _hang_disk(self):
+    async def _hang_disk(self) -> None:
         if (node := self._node()) and self._world.hosts[node].running:
             self._faults.hang_disk(node)
             await self._last()
             await self._faults.release_disk()
 
-    async def _slow_disk(self):
+    async def _slow_disk(self) -> None:
         node = self._node()
         self._faults.slow_disk(node, by_s=self._stream.below(SLOW_MS_MAX) / 1000)
         await self._last()
         self._faults.slow_disk(node, by_s=0.0)
 
-    async def _fail_disk(self):
+    async def _fail_disk(self) -> None:
         node = self._node()
         self._faults.fail_disk(node, self._stream.pick(OPERATIONS))
         await self._last()
         await self._world.start(node)
 
-    async def _fill_disk(self):
+    async def _fill_disk(self) -> None:
         node = self._node()
         self._faults.fill_disk(node, noticed=self._stream.chance(700_000))
         await self._last()
         self._faults.empty_disk(node)
         await self._world.start(node)
 
-    async def _jump_clock(self):
+    async def _jump_clock(self) -> None:
         jump_ms = self._stream.between(-JUMP_MS_MAX, JUMP_MS_MAX)
         self._world.hosts[self._node()].wall_offset_ns += jump_ms * 1_000_000
 
-    def _node(self):
+    def _node(self) -> NodeId:
         return self._stream.pick(self._world.node_ids)
 
-    async def _last(self):
+    async def _last(self) -> None:
         await trio.sleep(self._stream.below(LASTS_MS_MAX) / 1000)

@@ -5,6 +5,7 @@ moment come in the order in which they were asked for; moments are rounded up, s
 serves what happens next to each other.
 """
 
+from collections.abc import Callable
 from heapq import heappop, heappush
 from math import ceil, inf
 
@@ -14,12 +15,12 @@ MOMENTS_PER_S = 4096  # a power of two: the sums are exact
 
 
 class Timers:
-    def __init__(self):
-        self._due = []
+    def __init__(self) -> None:
+        self._due: list[tuple[float, int, Callable[..., object]]] = []
         self._count = 0
         self._sleep = trio.CancelScope()
 
-    def after(self, delay_s, callback):
+    def after(self, delay_s: float, callback: Callable[..., object]) -> None:
         """Call after so many seconds, or up to a quarter of a millisecond more; with none, immediately."""
         if delay_s <= 0:
             callback()
@@ -30,7 +31,7 @@ class Timers:
         if at < self._sleep.deadline:
             self._sleep.deadline = at
 
-    async def run(self):
+    async def run(self) -> None:
         while True:
             now = trio.current_time()
             while self._due and self._due[0][0] <= now:

@@ -13,17 +13,18 @@ What TCP does, and so do these:
 """
 
 from collections import Counter, deque
+from collections.abc import Callable
 from errno import ECONNREFUSED
 from zlib import crc32
 
 import trio
 from trio.lowlevel import ParkingLot, checkpoint
 
-from bankd.node.io.transport import Transport
+from bankd.node.io.transport import Receive, Transport
 from bankd.simulator.world.random import Stream
-from tests.in_process.harness.scheduler import Process
-from tests.in_process.harness.timers import Timers
-from tests.in_process.harness.trace import Trace
+from bankd.testing.world.scheduler import Process
+from bankd.testing.world.timers import Timers
+from bankd.testing.world.trace import Trace
 
 WINDOW_BYTES = 64 * 1024
 BACKLOG = 128
@@ -36,22 +37,22 @@ _RESET = "reset"
 class Path:
     """One direction from host to host."""
 
-    def __init__(self, name, stream, latency_s_max):
+    def __init__(self, name: str, stream: Stream, latency_s_max: float) -> None:
         self.name = name
         self.added_s = 0.0
         self.blocked = 0  # by so many partitions: nothing passes
         self.stalled = 0  # by so many: connections are made, but no byte is delivered
-        self.cut_after = None  # bytes from now on; with the next one its connection breaks
-        self.flip_after = None  # bytes from now on; a bit of the next one is turned over
+        self.cut_after: int | None = None  # bytes from now on; with the next one its connection breaks
+        self.flip_after: int | None = None  # bytes from now on; a bit of the next one is turned over
         self.opened = ParkingLot()
         self._stream = stream
         self._delay_us = int(stream.between(0, 1_000_000) * latency_s_max)
 
     @property
-    def holds(self):
+    def holds(self) -> bool:
         return self.blocked > 0 or self.stalled > 0
 
-    def delay_s(self):
+    def delay_s(self) -> float:
         """Drawn for each piece."""
         if not self._delay_us:
             return self.added_s
@@ -61,7 +62,9 @@ class Path:
 class End(Transport):
     """One end of a wire, held by one process. One task may send and one receive at a time."""
 
-    def __init__(self, network, process, path):
+    peer: "End"
+
+    def __init__(self, network: "Network", process: Process, path: Path) -> None:
         self.process = process
         self.path = path  # of what is sent here
         self.gone = False  # its process died and the machine with it
@@ -70,20 +73,20 @@ class End(Transport):
         self._ended = False  # the other side has finished
         self._broken = False
         self._closed = False
-        self._under_way = deque()
+        self._under_way: deque[tuple[float, bytes | str]] = deque()
         self._last_due = 0.0
         self._unread = 0  # bytes sent and not yet read by the peer
         self._reader = ParkingLot()
         self._writer = ParkingLot()
         self._sending = False
-        self.poller = None  # that it was added to
+        self.poller: MemoryPoller | None = None  # that it was added to
 
     # The program's side
 
-    def receive_now(self, bytes_max):
+    def receive_now(self, bytes_max: int) -> bytes | None:
         return self._take(bytes_max) if self.is_ready and self._check() else None
 
-    def send_now(self, data):
+    def send_now(self, data: bytes) -> int:
         if self._closed or self._broken:
             return 0
         size = min(len(data), max(WINDOW_BYTES - self._unread, 0))
@@ -93,11 +96,11 @@ class End(Transport):
         return size
 
     @property
-    def is_ready(self):
+    def is_ready(self) -> bool:
         """Whether a read would return immediately."""
         return not self._closed and (bool(self._arrived) or self._ended or self._broken)
 
-    async def send_all(self, data):
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """Cancellation: part of it may have been sent."""
         if self._sending:
             raise trio.BusyResourceError("two tasks send at the same time")
@@ -116,12 +119,12 @@ class End(Transport):
         finally:
             self._sending = False
 
-    async def wait_send_all_might_not_block(self):
+    async def wait_send_all_might_not_block(self) -> None:
         await checkpoint()
         while self._check() and self._unread >= WINDOW_BYTES:
             await self._writer.park()
 
-    async def receive_some(self, max_bytes=None):
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if self._arrived or self._ended:
             await checkpoint()
         while self._check() and not self._arrived:
@@ -130,45 +133,45 @@ class End(Transport):
             await self._reader.park()
         return self._take(len(self._arrived) if max_bytes is None else max_bytes)
 
-    def _take(self, size):
+    def _take(self, size: int) -> bytes:
         data = bytes(self._arrived[:size])
         del self._arrived[:size]
         self.peer._credit(len(data))
         return data
 
-    async def aclose(self):
+    async def aclose(self) -> None:
         self.close()
         await checkpoint()
 
-    def close(self):
+    def close(self) -> None:
         """As the kernel does it: in order when everything was read, otherwise by a reset."""
         if not self._closed:
             self._closed = True
             self._dispatch(_RESET if self._arrived else _FIN)
             self._wake()
 
-    def break_off(self):
+    def break_off(self) -> None:
         """This end learns that the connection is no more."""
         self._broken = True
         self._arrived.clear()
         self._wake()
 
-    def break_off_behind(self):
+    def break_off_behind(self) -> None:
         """The connection is no more, but what has arrived can still be read."""
         self._ended = True
 
-    def _check(self):
+    def _check(self) -> bool:
         if self._closed:
             raise trio.ClosedResourceError("this end was closed")
         if self._broken:
             raise trio.BrokenResourceError("connection reset")
         return True
 
-    def _credit(self, size):
+    def _credit(self, size: int) -> None:
         self._unread -= size
         self._writer.unpark_all()
 
-    def _wake(self):
+    def _wake(self) -> None:
         self._reader.unpark_all()
         self._writer.unpark_all()
         if self.poller is not None:
@@ -176,20 +179,20 @@ class End(Transport):
 
     # The wire's side
 
-    def _dispatch(self, item):
+    def _dispatch(self, item: bytes | str) -> None:
         delay_s = self.path.delay_s()
         due = max(trio.current_time() + delay_s, self._last_due)
         self._last_due = due
         self._under_way.append((due, item))
         self._network.timers.after(due - trio.current_time(), self.deliver_due)
 
-    def deliver_due(self):
+    def deliver_due(self) -> None:
         """Deliver what has arrived by now, unless the path holds it back."""
         now = trio.current_time()
         while self._under_way and self._under_way[0][0] <= now and not self.path.holds:
             self._deliver(self._under_way.popleft()[1])
 
-    def release(self):
+    def release(self) -> None:
         """The path is open again: what waited is sent once more."""
         if self._under_way:
             delay_s = self.path.delay_s()
@@ -198,7 +201,7 @@ class End(Transport):
             self._last_due = self._under_way[-1][0]
             self._network.timers.after(delay_s, self.deliver_due)
 
-    def _deliver(self, item):
+    def _deliver(self, item: bytes | str) -> None:
         peer = self.peer
         if peer.gone:
             if self._network.is_on(peer.process.name):
@@ -212,7 +215,7 @@ class End(Transport):
             peer.break_off()
         peer._wake()
 
-    def _deliver_bytes(self, peer, piece):
+    def _deliver_bytes(self, peer: "End", piece: bytes) -> None:
         piece, whole = self._harm(piece)
         self._network.trace.note(self.path.name, len(piece), crc32(piece))
         if peer._closed:
@@ -223,7 +226,7 @@ class End(Transport):
             self.break_off()
             peer.break_off_behind()
 
-    def _harm(self, piece):
+    def _harm(self, piece: bytes) -> tuple[bytes, bool]:
         """What becomes of a piece on this path, and whether the connection outlives it."""
         path, size = self.path, len(piece)
         if path.flip_after is not None:
@@ -244,54 +247,56 @@ class End(Transport):
 class MemoryPoller:
     """What the kernel does for a process that waits for many connections at once."""
 
-    def __init__(self):
-        self._added = {}
+    def __init__(self) -> None:
+        self._added: dict[End, Receive] = {}
         self._lot = ParkingLot()
 
-    def add(self, end, receive):
+    def add(self, end: Transport, receive: Receive) -> None:
+        assert isinstance(end, End)
         assert end not in self._added
         self._added[end] = receive
         end.poller = self
         self.wake()
 
-    def remove(self, end):
+    def remove(self, end: Transport) -> None:
+        assert isinstance(end, End)
         del self._added[end]
         end.poller = None
 
-    def wake(self):
+    def wake(self) -> None:
         self._lot.unpark_all()
 
-    async def wait(self):
+    async def wait(self) -> None:
         await checkpoint()
         while not self.ready():
             await self._lot.park()
 
-    def ready(self):
+    def ready(self) -> list[Receive]:
         return [receive for end, receive in self._added.items() if end.is_ready]
 
-    def close(self):
+    def close(self) -> None:
         assert not self._added, "connections outlived their node"
 
 
-class Listener(trio.abc.Listener[trio.abc.Stream]):
+class Listener(trio.abc.Listener[Transport]):
     """Accepts what `Network.connect` hands in."""
 
-    def __init__(self, network, process, address):
+    def __init__(self, network: "Network", process: Process, address: str) -> None:
         self.process = process
         self._network = network
         self._address = address
-        self._send, self._receive = trio.open_memory_channel[trio.abc.Stream](BACKLOG)
+        self._send, self._receive = trio.open_memory_channel[End](BACKLOG)
 
-    def hand_in(self, end):
+    def hand_in(self, end: End) -> None:
         self._send.send_nowait(end)
 
-    async def accept(self):
+    async def accept(self) -> Transport:
         try:
             return await self._receive.receive()
         except trio.ClosedResourceError:
             raise trio.ClosedResourceError("the listener is closed") from None
 
-    async def aclose(self):
+    async def aclose(self) -> None:
         self._network.forget(self._address, self)
         self._receive.close()
         await checkpoint()
@@ -300,20 +305,20 @@ class Listener(trio.abc.Listener[trio.abc.Stream]):
 class Network:
     """Hosts by name, their addresses, and the wires between them."""
 
-    def __init__(self, timers, trace, seed, latency_s_max):
+    def __init__(self, timers: Timers, trace: Trace, seed: int, latency_s_max: float) -> None:
         self.timers = timers
         self.trace = trace
-        self.listeners = {}
-        self.dials = Counter()  # by path
+        self.listeners: dict[str, Listener] = {}
+        self.dials = Counter[str]()  # by path
         self._seed = seed
         self._latency_s_max = latency_s_max
-        self._paths = {}
-        self._ends = {}
-        self._refusing = set()
-        self._walls = set()  # pairs of hosts
-        self._off = set()
+        self._paths: dict[tuple[str, str], Path] = {}
+        self._ends: dict[End, None] = {}
+        self._refusing: set[str] = set()
+        self._walls: set[frozenset[str]] = set()  # pairs of hosts
+        self._off: set[str] = set()
 
-    def path(self, sender, receiver):
+    def path(self, sender: str, receiver: str) -> Path:
         """The direction from one host to another."""
         if (sender, receiver) not in self._paths:
             name = f"{sender}>{receiver}"
@@ -321,19 +326,19 @@ class Network:
             self._paths[sender, receiver] = Path(name, stream, self._latency_s_max)
         return self._paths[sender, receiver]
 
-    def is_on(self, host):
+    def is_on(self, host: str) -> bool:
         return host not in self._off
 
-    def dials_by(self, host):
+    def dials_by(self, host: str) -> int:
         """How often it has dialled."""
         return sum(count for path, count in self.dials.items() if path.startswith(f"{host}>"))
 
-    async def listen(self, address, *, process):
+    async def listen(self, address: str, *, process: Process) -> list[trio.abc.Listener[Transport]]:
         await checkpoint()
         self.listeners[address] = Listener(self, process, address)
         return [self.listeners[address]]
 
-    async def connect(self, address, *, process):
+    async def connect(self, address: str, *, process: Process) -> End:
         """Dial. A host that is off, and one that cannot be reached, never answers.
 
         Raises:
@@ -357,34 +362,34 @@ class Network:
         self._ends |= {ours: None, theirs: None}
         return ours
 
-    def forget(self, address, listener):
+    def forget(self, address: str, listener: Listener) -> None:
         """A listener was closed."""
         if self.listeners.get(address) is listener:
             del self.listeners[address]
 
-    def wall_off(self, one, other):
+    def wall_off(self, one: str, other: str) -> None:
         """From now on each is refused by the other, as by a firewall."""
         self._walls.add(frozenset({one, other}))
 
-    def tear_down_wall(self, one, other):
+    def tear_down_wall(self, one: str, other: str) -> None:
         self._walls.discard(frozenset({one, other}))
 
     # Faults
 
-    def reset(self, *hosts):
+    def reset(self, *hosts: str) -> None:
         """Break every wire between two hosts, or of one host."""
         for end in self._ends_where(lambda end: set(hosts) <= {end.process.name, end.peer.process.name}):
             end.break_off()
 
-    def cut(self, host):
+    def cut(self, host: str) -> None:
         """Break every wire of a host, and refuse new ones until it is mended."""
         self._refusing.add(host)
         self.reset(host)
 
-    def heal(self, host):
+    def heal(self, host: str) -> None:
         self._refusing.discard(host)
 
-    def release(self, *paths):
+    def release(self, *paths: Path) -> None:
         """Deliver what these paths held back."""
         for path in paths:
             if not path.blocked:
@@ -394,34 +399,34 @@ class Network:
 
     # Processes
 
-    def process_died(self, process):
+    def process_died(self, process: Process) -> None:
         """The kernel closes what the process held."""
         self._close_listeners(process)
         for end in self._ends_where(lambda end: end.process is process):
             end.close()
 
-    def power_lost(self, process):
+    def power_lost(self, process: Process) -> None:
         """The machine is off: its connections stay open."""
         self._off.add(process.name)
         self._close_listeners(process)
         for end in self._ends_where(lambda end: end.process is process):
             end.gone = True
 
-    def power_back(self, host):
+    def power_back(self, host: str) -> None:
         self._off.discard(host)
 
-    def _is_refused(self, one, other):
+    def _is_refused(self, one: str, other: str) -> bool:
         return bool({one, other} & self._refusing) or {one, other} in self._walls
 
-    def _close_listeners(self, process):
+    def _close_listeners(self, process: Process) -> None:
         self.listeners = {address: one for address, one in self.listeners.items() if one.process is not process}
 
-    def _ends_where(self, holds):
+    def _ends_where(self, holds: Callable[[End], bool]) -> list[End]:
         self._ends = {end: None for end in self._ends if not (end._closed and end.peer._closed)}
         return [end for end in self._ends if holds(end)]
 
 
-def make_pair():
+def make_pair() -> list[End]:
     """Two ends of a wire without latency, outside a world."""
     network = Network(Timers(), Trace(), seed=1, latency_s_max=0.0)
     ends = [End(network, Process(name), network.path(name, name)) for name in ("ours", "theirs")]
@@ -430,11 +435,11 @@ def make_pair():
     return ends
 
 
-def peer_host(address):
+def peer_host(address: str) -> str:
     return address.partition(":")[0]
 
 
-async def _travel(path):
+async def _travel(path: Path) -> None:
     """Get a first packet through, however long that takes."""
     while path.blocked:
         await path.opened.park()

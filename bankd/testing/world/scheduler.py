@@ -12,65 +12,65 @@ Limits: a stop takes effect at the end of the scheduler's present pass.
 """
 
 import random
+import threading
+from collections.abc import Callable, Iterator, MutableSequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeVarTuple
+from typing import Any
 
 import trio
 import trio._core._run as trio_run
 
 from bankd.simulator.world.random import Stream
 
-Ts = TypeVarTuple("Ts")
-
-_CURRENT = ContextVar("process", default=None)
+_CURRENT: ContextVar["Process | None"] = ContextVar("process", default=None)
 
 
 class Process:
     """One run of a program: tasks in the event loop, and threads that only its disk knows of."""
 
-    def __init__(self, name):
+    def __init__(self, name: str) -> None:
         self.name = name
         self.alive = True
         self._stopped = False
         self._busy = False
-        self._later = []  # what its threads would have done meanwhile
+        self._later: list[Callable[[], None]] = []  # what its threads would have done meanwhile
 
     @property
-    def loop_runs(self):
+    def loop_runs(self) -> bool:
         return self.alive and not self._stopped and not self._busy
 
     @property
-    def threads_run(self):
+    def threads_run(self) -> bool:
         return self.alive and not self._stopped
 
-    def enter(self):
+    def enter(self) -> None:
         """Make the calling task, and every task that it begets, one of this process."""
         _CURRENT.set(self)
 
-    def in_loop(self, callback, *arguments):
+    def in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
         """Call when the loop runs: now or later, never if the process dies first."""
         self._call(self.loop_runs, lambda: self.in_loop(callback, *arguments), callback, *arguments)
 
-    def in_thread(self, callback, *arguments):
+    def in_thread(self, callback: Callable[..., object], *arguments: object) -> None:
         """The same for one of its threads, which a busy loop does not hold up."""
         self._call(self.threads_run, lambda: self.in_thread(callback, *arguments), callback, *arguments)
 
-    def _call(self, runs, again, callback, *arguments):
+    def _call(self, runs: bool, again: Callable[[], None], callback: Callable[..., object], *arguments: object) -> None:
         if runs:
             callback(*arguments)
         elif self.alive:
             self._later.append(again)
 
-    def stop(self):
+    def stop(self) -> None:
         """SIGSTOP."""
         self._stopped = True
 
-    def block(self):
+    def block(self) -> None:
         """Its event loop is held up by something that does not return."""
         self._busy = True
 
-    async def resume(self):
+    async def resume(self) -> None:
         """SIGCONT, and the end of what held up the loop."""
         self._stopped = self._busy = False
         later, self._later = self._later, []
@@ -78,12 +78,12 @@ class Process:
             again()
         await trio.lowlevel.checkpoint()  # so that there is a pass for its tasks before time moves
 
-    def kill(self):
+    def kill(self) -> None:
         """SIGKILL."""
         self.alive = False
         self._later.clear()
 
-    def clear_away(self):
+    def clear_away(self) -> None:
         """The world ends: let the tasks of a killed process unwind."""
         self.alive = True
         self._stopped = self._busy = False
@@ -92,19 +92,22 @@ class Process:
 class Scheduler(random.Random):
     """Stands in for trio's own generator while a world runs."""
 
-    def __init__(self, seed):
+    def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self._stream = Stream(seed, "scheduler")
-        self._held = {}
+        self._held: dict[Process, list[trio.lowlevel.Task]] = {}
+        self.thread = threading.current_thread()  # which runs the world
 
-    def shuffle(self, x):
+    def shuffle(self, x: MutableSequence[Any]) -> None:
         """Called by trio with the tasks of one pass, the oldest first."""
+        if threading.current_thread() is not self.thread:  # This is another event loop of the program.
+            return
         for process in [process for process in self._held if process.loop_runs]:
             x.extend(self._held.pop(process))
         ready = [task for task in x if not self._holds(task)]
         x[:] = self._stream.shuffled(ready) if len(ready) > 1 else ready
 
-    def _holds(self, task):
+    def _holds(self, task: trio.lowlevel.Task) -> bool:
         process = task.context.get(_CURRENT)
         if process is None or process.loop_runs:
             return False
@@ -112,11 +115,12 @@ class Scheduler(random.Random):
         return True
 
     @contextmanager
-    def installed(self):
-        """Every trio run inside is ordered by this scheduler."""
-        before = trio_run._r, trio_run._ALLOW_DETERMINISTIC_SCHEDULING
-        trio_run._r, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = self, True
+    def installed(self) -> Iterator[None]:
+        """Order the trio run of `thread` by this scheduler. pytest-trio sets the same two private variables."""
+        variables = vars(trio_run)
+        before = {name: variables[name] for name in ("_r", "_ALLOW_DETERMINISTIC_SCHEDULING")}
+        variables.update(_r=self, _ALLOW_DETERMINISTIC_SCHEDULING=True)
         try:
             yield
         finally:
-            trio_run._r, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = before
+            variables.update(before)

@@ -1,0 +1,165 @@
+"""Offer the clients that the fixtures give to a test.
+
+They have the methods of the ordinary clients. Their drivers pass each call to the real async driver, which runs beside
+the nodes in the world's thread. So its timeouts and retries follow the world's time, and a client belongs to no event
+loop: a test may share it with a server in another thread, as FastAPI's TestClient starts one.
+"""
+
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from functools import partial
+from typing import Any, Final, Self, TypeVar, cast
+
+import attrs
+import trio
+
+from bankd.client.aio import BankClient, ClusterAdmin
+from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row
+from bankd.client.core.pending import Call
+from bankd.client.drivers.aio_driver import AioDriver
+from bankd.client.drivers.sync_driver import SyncDriver
+from bankd.client.options import ONE_TRY, ClientOptions
+from bankd.client.retry import RetryPolicy
+from bankd.client.sync import SyncBankClient, SyncClusterAdmin
+from bankd.testing.cluster import Clock, Cluster, SyncClock
+from bankd.testing.faults import FaultPlan, Send
+
+__tracebackhide__ = True  # pytest leaves this module out of the traceback of a call's error.
+
+T = TypeVar("T")
+
+HOST: Final = "c1"  # `FaultSequence` knows a client by this name.
+
+
+@attrs.define(eq=False)
+class SteppingDriver:
+    """The `Driver` of a test's client. With `blocks` its coroutines never suspend, as a blocking client needs it."""
+
+    _cluster: Cluster
+    _options: ClientOptions
+    _blocks: bool
+    _faults: FaultPlan | None = None
+    _is_watch: bool = False
+    _inner: AioDriver = attrs.field(init=False)
+    _is_open: bool = attrs.field(init=False, default=False)
+    _opening: trio.Lock = attrs.field(init=False, factory=trio.Lock)
+    _ids_lock: threading.Lock = attrs.field(init=False, factory=threading.Lock)
+
+    def __attrs_post_init__(self) -> None:
+        self._inner = self._cluster.new_driver(HOST, self._options)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._cluster.stepper.start_soon(self._inner.close)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.__exit__()
+
+    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "SteppingDriver":
+        return SteppingDriver(self._cluster, self._options.pinned_to(address, retry=retry), self._blocks)
+
+    def another(self) -> "SteppingDriver":
+        return SteppingDriver(self._cluster, self._options, self._blocks, is_watch=True)
+
+    def now(self) -> float:
+        return self._cluster.stepper.clock.current_time()
+
+    def make_id(self) -> str:
+        with self._ids_lock:
+            return self._inner.make_id()
+
+    def make_ids(self, count: int) -> list[str]:
+        with self._ids_lock:
+            return self._inner.make_ids(count)
+
+    def known_addresses(self) -> tuple[str, ...]:
+        return self._inner.known_addresses()
+
+    async def sleep(self, seconds: float) -> None:
+        await self._in_world(partial(trio.sleep, seconds))
+
+    async def run(self, call: Call[T], timeout_s: float) -> T:
+        return await self._call(lambda driver: driver.run(call, timeout_s), is_write=call.write)
+
+    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+        return await self._call(lambda driver: driver.run_row(row, timeout_s), is_write=True)
+
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
+        made = list(batches)  # The caller's iterator must run in the caller's thread.
+        return await self._call(lambda driver: driver.run_batches(made, timeout_s, pace), is_write=bool(made))
+
+    async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
+        return [await function() for function in functions]
+
+    async def _call(self, send: Send[T], *, is_write: bool) -> T:
+        if self._faults is not None:
+            send = self._faults.for_call(send, is_write=is_write)
+        return await self._in_world(partial(self._send, send))
+
+    async def _in_world(self, function: Callable[[], Awaitable[T]]) -> T:
+        if self._blocks:
+            return self._cluster.stepper.run(function, is_idle=self._is_watch)
+        return await self._cluster.stepper.run_async(function, is_idle=self._is_watch)
+
+    async def _send(self, send: Send[T]) -> T:
+        async with self._opening:
+            if not self._is_open:
+                await self._inner.open()
+                self._is_open = True
+        return await send(self._inner)
+
+
+class SyncMemoryBank(SyncBankClient):
+    """The fixture `bank`. It stays open until the test ends, whatever the program under test opens or closes."""
+
+    def __init__(self, cluster: Cluster, faults: FaultPlan | None = None) -> None:
+        self._options = cluster.options
+        self._driver = cast(SyncDriver, SteppingDriver(cluster, self._options, True, faults))
+        self.cluster = SyncClusterAdmin(self._driver, self._options)
+        self.clock = SyncClock(cluster)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def close(self) -> None:
+        """Do nothing, so that the test can still look at the bank."""
+
+
+class MemoryBank(BankClient):
+    """The fixture `async_bank`. It is open in every event loop, until the test ends."""
+
+    def __init__(self, cluster: Cluster, faults: FaultPlan | None = None) -> None:
+        self._options = cluster.options
+        self._driver = cast(AioDriver, SteppingDriver(cluster, self._options, False, faults))
+        self.cluster = ClusterAdmin(self._driver, self._options)
+        self.clock = Clock(cluster)
+
+    async def __aexit__(self, *_: object) -> None:
+        """Do nothing, like `aclose`."""
+
+    async def open(self) -> None:
+        """Do nothing, because the client is open already."""
+
+    async def aclose(self) -> None:
+        """Do nothing, so that the test can still look at the bank."""
+
+
+class SyncFaultyBank(SyncMemoryBank):
+    """The fixture `faulty_bank`."""
+
+    def __init__(self, cluster: Cluster, faults: FaultPlan) -> None:
+        super().__init__(cluster, faults)
+        self.faults = faults
+
+
+class FaultyBank(MemoryBank):
+    """The fixture `async_faulty_bank`."""
+
+    def __init__(self, cluster: Cluster, faults: FaultPlan) -> None:
+        super().__init__(cluster, faults)
+        self.faults = faults

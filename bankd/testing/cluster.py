@@ -1,0 +1,139 @@
+"""Start the nodes of one test, and keep their wall clock, which moves only when the test moves it."""
+
+import logging
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Final
+
+import attrs
+import trio
+
+from bankd.client.core.arguments import moment
+from bankd.client.drivers.aio_driver import AioDriver
+from bankd.client.options import ClientOptions
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.testing.stepper import THREAD, Stepper
+from bankd.testing.world.client import client_environment
+from bankd.testing.world.scheduler import Process
+from bankd.testing.world.world import AT_ONCE, Settings, World, address_of
+
+START: Final = datetime(2026, 1, 1, tzinfo=UTC)
+YEARS: Final = range(1972, 2200)  # well within what the ledger can record
+
+# A node warns at its start that anyone can reach it without TLS. These have no port, so that would only mislead.
+logging.getLogger("bankd.node.serve").addFilter(lambda record: record.threadName != THREAD)
+
+
+class Cluster:
+    """The nodes of one test. Its coroutines run in the world's thread, as jobs of `stepper`.
+
+    Raises:
+      TypeError, ValueError: `start` is not a time that the bank's clock can show.
+    """
+
+    def __init__(self, *, nodes: int, start: datetime, seed: int) -> None:
+        self.now = checked_time("start", start)
+        self.seed = seed  # of the clients' ids and pauses, and of the faults
+        self.world = World(Settings(nodes=nodes, latency_s_max=0.0, disk=AT_ONCE))
+        self.options = ClientOptions([address_of(node_id) for node_id in self.world.node_ids], clock_ns=self._clock_ns)
+        self.disturbed = trio.Lock()  # It is held while a fault lasts, and while the clock moves.
+        self._now_ns = moment("start", self.now)
+        self._clients = 0
+        for host in self.world.hosts.values():
+            host.wall_ns, host.owns_process = self._clock_ns, False
+        self.stepper = Stepper(self.world)
+
+    def new_driver(self, host: str, options: ClientOptions | None = None) -> AioDriver:
+        """Return the driver of a new client on that host. It is not open yet."""
+        self._clients += 1
+        environment = client_environment(self.world.network, Process(host), self.seed << 32 | self._clients)
+        return AioDriver(options or self.options, attrs.evolve(environment, clock_ns=self._clock_ns))
+
+    def _clock_ns(self) -> int:
+        return self._now_ns
+
+    async def start(self) -> None:
+        await self.world.start()
+        for node in self.world.running():
+            node.replica.raft.campaign_if_alone()
+        await self.wait_settled()
+
+    async def move_clock(self, time: datetime) -> None:
+        async with self.disturbed:
+            # Each entry is a nanosecond later than the one before. Without that lead, a hold that was made for a day
+            # would not be due after the clock has advanced by a day.
+            log_ns = max(node.replica.ledger.last_time_ns for node in self.world.running())
+            lead_ns = max(log_ns, self._now_ns) - moment("time", self.now)
+            self.now = max(self.now, time)
+            self._now_ns = moment("time", self.now) + lead_ns
+            await self.wait_settled()
+
+    async def wait_settled(self) -> None:
+        """Wait until a leader serves, all nodes know it, and no hold is due."""
+        for node in self.world.running():
+            node.loop.wake()
+        await self.world.wait_until(self._is_settled, within_s=60.0)
+
+    def _is_settled(self) -> bool:
+        replicas = [node.replica for node in self.world.running()]
+        leader = next((replica for replica in replicas if replica.leads and replica.raft.can_serve), None)
+        if leader is None or leader.raft.committed_version != CLUSTER_VERSION_NEWEST:
+            return False
+        expiry_ns = leader.ledger.next_expiry_ns
+        is_known = all(replica.raft.leader_id == leader.raft.node_id for replica in replicas)
+        return is_known and (expiry_ns is None or expiry_ns > self._now_ns)
+
+
+class _Clock:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    @property
+    def now(self) -> datetime:
+        """The bank's time, in UTC."""
+        return self._cluster.now
+
+    def _after(self, duration: timedelta) -> datetime:
+        if not isinstance(duration, timedelta):
+            raise TypeError(f"the clock advances by a timedelta, such as timedelta(days=3), not by {duration!r}")
+        return self.now + duration
+
+    def _not_earlier(self, time: datetime) -> datetime:
+        if (time := checked_time("the time", time)) < self.now:
+            raise ValueError(
+                f"the clock of a bank never goes back, and {time} is before {self.now} "
+                "(begin earlier with @pytest.mark.bank(start=...))"
+            )
+        return time
+
+
+class SyncClock(_Clock):
+    """The clock of a test's bank. It stands still between the calls of `advance` and `set`."""
+
+    def advance(self, duration: timedelta) -> None:
+        """Move the clock forward, and return when the holds that became due have expired."""
+        self.set(self._after(duration))
+
+    def set(self, time: datetime) -> None:
+        """Do the same up to a time. Raises ValueError if that is before `now`, or has no time zone."""
+        self._cluster.stepper.run(partial(self._cluster.move_clock, self._not_earlier(time)))
+
+
+class Clock(_Clock):
+    """The same clock for async tests, where `advance` and `set` are awaited."""
+
+    async def advance(self, duration: timedelta) -> None:
+        await self.set(self._after(duration))
+
+    async def set(self, time: datetime) -> None:
+        await self._cluster.stepper.run_async(partial(self._cluster.move_clock, self._not_earlier(time)))
+
+
+def checked_time(name: str, time: object) -> datetime:
+    """Return the time in UTC. Raises TypeError or ValueError if the bank's clock cannot show it."""
+    if not isinstance(time, datetime):
+        raise TypeError(f"{name} must be a datetime, such as datetime(2026, 11, 1, tzinfo=UTC), not {time!r}")
+    moment(name, time)  # It refuses a time without a zone.
+    if time.year not in YEARS:
+        raise ValueError(f"{name} must be in the years {YEARS[0]} to {YEARS[-1]}, not {time}")
+    return time.astimezone(UTC)

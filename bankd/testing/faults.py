@@ -1,0 +1,237 @@
+"""Decide which call of a test meets which fault, and inject it with the injectors of `world/`.
+
+A fault belongs to one call: it begins before the call is sent, and the cluster has recovered when the call returns. So
+a test needs no timing of its own, and can look at the bank right after the call.
+"""
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Final, TypeVar
+
+import attrs
+import trio
+
+from bankd.client.core import calls
+from bankd.client.core.arguments import flag, whole
+from bankd.client.drivers.aio_driver import AioDriver
+from bankd.errors import BankError
+from bankd.simulator.world.random import Stream
+from bankd.testing.cluster import Cluster
+from bankd.testing.world.fault_sequence import FaultSequence
+from bankd.testing.world.faults import Faults
+from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
+
+__tracebackhide__ = True  # pytest leaves this module out of the traceback of a call's error.
+
+T = TypeVar("T")
+Send = Callable[[AioDriver], Awaitable[T]]  # makes a call with the given driver
+
+VICTIM: Final = "victim"  # the host of a call with a named fault, whose lost messages then concern no other call
+COMMIT_S: Final = 0.05  # Wires and disks take no time here, so a write is committed long before.
+FAULT_S_MAX: Final = 60.0  # Without this limit, a call without a timeout would never return.
+HIT_PPM: Final = 500_000  # of the calls under `at_random`
+NAMED_PPM: Final = 700_000  # of the drawn faults; the others are those of `FaultSequence`
+HITS_IN_A_ROW_MAX: Final = 2  # so that a program which tries three times always succeeds
+HEAD_START_MS_MAX: Final = 1500  # of a fault of `FaultSequence`, so that some calls meet the election that follows it
+# A lost answer is drawn twice as often, because it finds the most bugs.
+DRAWN: Final = ("lose_answer", "lose_answer", "lose_request", "kill_leader", "lose_quorum", "overload")
+
+
+@attrs.define
+class _Planned:
+    name: str
+    times: int
+    after: int
+    reads: bool
+    has_hit: bool = False
+
+
+class FaultPlan:
+    """The faults that the next calls of a faulty bank meet. It is the bank's attribute `faults`.
+
+    Each method that names a fault only plans it, so it is never awaited. Faults happen in the order of these calls.
+
+    They all take these arguments:
+
+    - `times`: how many writes in a row meet the fault.
+    - `after`: how many writes pass unharmed before that.
+    - `reads`: whether reads count and are hit, too.
+
+    Attributes:
+      log: one line for each fault that has happened, with the number of the call and how the call ended.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.log: list[str] = []
+        self._cluster = cluster
+        self._planned: deque[_Planned] = deque()
+        self._stream = Stream(cluster.seed, "calls")
+        self._sequence = FaultSequence(cluster.world, Stream(cluster.seed, "faults"), clocks_jump=False)
+        self._is_random = False
+        self._calls = self._hits_in_a_row = 0
+
+    def lose_answer(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
+        """The next write takes effect, but no answer arrives, and it raises `OutcomeUnknown`."""
+        self._plan("lose_answer", times, after, reads)
+
+    def lose_request(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
+        """The next write reaches no node. It has no effect, and raises `OutcomeUnknown`."""
+        self._plan("lose_request", times, after, reads)
+
+    def kill_leader(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
+        """The leader commits the next write and dies before it answers. The client gets the answer from the next."""
+        self._plan("kill_leader", times, after, reads)
+
+    def lose_quorum(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
+        """Two of the three nodes are down during the next write. It has no effect, and raises `Unavailable`."""
+        self._plan("lose_quorum", times, after, reads)
+
+    def overload(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
+        """The nodes have no room for the next write. It has no effect, and raises `Overloaded`."""
+        self._plan("overload", times, after, reads)
+
+    @contextmanager
+    def at_random(self) -> Iterator[None]:
+        """Within the block, nearly half of all calls meet a fault that is drawn from the test's seed.
+
+        At most two calls in a row do. Besides the named faults there are partitions, delays, damaged bytes, stopped
+        processes, power losses, and disks that hang, fail or are full.
+        """
+        was_random, self._is_random = self._is_random, True
+        try:
+            yield
+        finally:
+            self._is_random = was_random
+
+    def clear(self) -> None:
+        """Forget the faults that are planned and have not happened yet."""
+        self._planned.clear()
+
+    @property
+    def unused(self) -> list[str]:
+        """The names of the planned faults that no call has met."""
+        return [planned.name for planned in self._planned if not planned.has_hit]
+
+    def _plan(self, name: str, times: int, after: int, reads: bool) -> None:
+        if whole("times", times) < 1 or whole("after", after) < 0:
+            raise ValueError(f"times must be at least 1 and after at least 0, not {times} and {after}")
+        self._planned.append(_Planned(name, times, after, flag("reads", reads)))
+
+    def for_call(self, send: Send[T], *, is_write: bool) -> Send[T]:
+        """Return what to do in the place of `send`. The drivers call this for each call, in the caller's thread."""
+        self._calls += 1
+        if (name := self._next_planned(is_write)) is not None:
+            return partial(self._hit, self._calls, name, partial(self._with_named, name, send))
+        if not (self._is_random and self._hits_in_a_row < HITS_IN_A_ROW_MAX and self._stream.chance(HIT_PPM)):
+            self._hits_in_a_row = 0
+            return send
+        self._hits_in_a_row += 1
+        if self._stream.chance(NAMED_PPM):
+            name = self._stream.pick(DRAWN)
+            return partial(self._hit, self._calls, name, partial(self._with_named, name, send))
+        kind, head_start_s = self._sequence.draw(), self._stream.below(HEAD_START_MS_MAX) / 1000
+        name = kind.__name__.lstrip("_")
+        return partial(self._hit, self._calls, name, partial(self._with_drawn, kind, head_start_s, send))
+
+    def _next_planned(self, is_write: bool) -> str | None:
+        if not self._planned or not (is_write or self._planned[0].reads):
+            return None
+        planned = self._planned[0]
+        if planned.after:
+            planned.after -= 1
+            return None
+        planned.times, planned.has_hit = planned.times - 1, True
+        if not planned.times:
+            self._planned.popleft()
+        return planned.name
+
+    # The world's thread
+
+    async def _hit(self, number: int, name: str, send: Send[T], driver: AioDriver) -> T:
+        async with self._cluster.disturbed:
+            ending = "cancelled"
+            try:
+                result = await send(driver)
+                ending = _ending_of(result)
+                return result
+            except Exception as error:
+                ending = type(error).__name__
+                raise
+            finally:
+                self.log.append(f"call {number}: {name}, {ending}")
+
+    async def _with_named(self, name: str, send: Send[T], _driver: AioDriver) -> T:
+        faults = Faults(self._cluster.world)
+        recover = partial(self._recover, faults)
+        async with self._cluster.new_driver(VICTIM) as driver:
+            # Without a connection nothing would be sent, and the client would know that the call had no effect.
+            await driver.run(calls.get_balance(OPENING_ACCOUNT, LINEARIZABLE), FAULT_S_MAX)
+            return await self._during(partial(self._inject, name, faults), recover, partial(send, driver))
+
+    async def _with_drawn(
+        self, kind: Callable[[], Awaitable[None]], head_start_s: float, send: Send[T], driver: AioDriver
+    ) -> T:
+        async def inject(task_status: trio.TaskStatus[None]) -> None:
+            self._cluster.world.timers.after(head_start_s, task_status.started)
+            await self._sequence.inject(kind)
+            await trio.sleep_forever()
+
+        return await self._during(inject, self._sequence.end_all, partial(send, driver))
+
+    async def _during(
+        self,
+        inject: Callable[..., Awaitable[None]],
+        recover: Callable[[], Awaitable[None]],
+        call: Callable[[], Awaitable[T]],
+    ) -> T:
+        """Make the call once `inject` reports that it has started, and then bring the cluster back."""
+        failure: Exception | None = None
+        try:
+            async with trio.open_nursery() as nursery:
+                await nursery.start(inject)
+                try:
+                    result = await call()
+                except Exception as error:  # The nursery would wrap it in a group.
+                    failure = error
+                nursery.cancel_scope.cancel()
+        finally:
+            with trio.CancelScope(shield=True):
+                await recover()
+                await self._cluster.wait_settled()
+        if failure is not None:
+            raise failure
+        return result
+
+    async def _inject(self, name: str, faults: Faults, task_status: trio.TaskStatus[None]) -> None:
+        world = self._cluster.world
+        leader = await world.wait_leader()
+        match name:
+            case "lose_answer" | "kill_leader":
+                faults.stall(world.node_ids, VICTIM)
+            case "lose_request":
+                faults.stall(VICTIM, world.node_ids)
+            case "lose_quorum":
+                await faults.kill(*world.followers())
+                await world.wait_until(lambda: not world.leaders())
+            case "overload":
+                faults.overload(*world.node_ids)
+        task_status.started()
+        if name == "kill_leader":
+            await trio.sleep(COMMIT_S)
+            await faults.kill(leader)
+            faults.drop(VICTIM)
+            faults.unstall()
+        await trio.sleep(FAULT_S_MAX)
+        await self._recover(faults)
+
+    async def _recover(self, faults: Faults) -> None:
+        faults.drop(VICTIM)  # What the wires have held back must never arrive.
+        await faults.end_all()
+
+
+def _ending_of(result: object) -> str:
+    """A transfer, a transaction or a batch has its error in its result, and the client's method raises it later."""
+    errors = (getattr(one, "error", one) for one in (result if isinstance(result, list) else [result]))
+    return next((type(error).__name__ for error in errors if isinstance(error, BankError)), "answered")

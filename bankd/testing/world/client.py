@@ -1,0 +1,55 @@
+"""The surroundings of the product's own client in a world."""
+
+import trio
+from anyio import BrokenResourceError, ClosedResourceError, EndOfStream
+from anyio.abc import ByteStream
+
+from bankd.client.drivers.environment import Environment
+from bankd.simulator.world.random import Stream
+from bankd.testing.world.host import EPOCH_NS
+from bankd.testing.world.network import End, Network
+from bankd.testing.world.scheduler import Process
+
+
+class WireStream(ByteStream):
+    """An end of a wire as the client's driver wants it."""
+
+    def __init__(self, end: End) -> None:
+        self._end = end
+
+    async def receive(self, max_bytes: int = 65536) -> bytes:
+        try:
+            data = await self._end.receive_some(max_bytes)
+        except trio.BrokenResourceError as error:
+            raise BrokenResourceError from error
+        except trio.ClosedResourceError as error:
+            raise ClosedResourceError from error
+        if not data:
+            raise EndOfStream
+        return data
+
+    async def send(self, item: bytes) -> None:
+        try:
+            await self._end.send_all(item)
+        except trio.BrokenResourceError as error:
+            raise BrokenResourceError from error
+        except trio.ClosedResourceError as error:
+            raise ClosedResourceError from error
+
+    async def send_eof(self) -> None:
+        raise NotImplementedError("the client never half-closes")
+
+    async def aclose(self) -> None:
+        await self._end.aclose()
+
+
+def client_environment(network: Network, process: Process, seed: int) -> Environment:
+    stream = Stream(seed, f"client {process.name}")
+
+    async def connect(host: str, port: int) -> WireStream:
+        return WireStream(await network.connect(f"{host}:{port}", process=process))
+
+    def random_bytes(count: int) -> bytes:
+        return b"".join(stream.u64().to_bytes(8, "little") for _ in range(-(-count // 8)))[:count]
+
+    return Environment(connect, random_bytes, lambda: EPOCH_NS + int(trio.current_time() * 1e9))

@@ -1,0 +1,170 @@
+"""A cluster of whole nodes, and its clients, in one event loop: time, wires, disks and chance are simulated.
+
+Everything between is the product's own code: `serve`, `BankClient`, and all that they use. Time jumps when
+every task sleeps, so a minute of the cluster's life costs what its work costs. A run is a function of its seed.
+"""
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+
+import attrs
+import trio
+
+from bankd.config import Config
+from bankd.config.settings import (
+    ClusterSection,
+    LimitsSection,
+    ListenSection,
+    NodeSection,
+    RaftSection,
+    StorageSection,
+)
+from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.node.driver.node import Node
+from bankd.simulator.world.plans.plan import DiskOdds
+from bankd.testing.world.host import Host
+from bankd.testing.world.network import LATENCY_S_MAX, Network
+from bankd.testing.world.timers import Timers
+from bankd.testing.world.trace import Trace
+from bankd.types import NodeId
+
+CLUSTER = "test"
+SEGMENT_BYTES = 64 * 1024
+NEVER = 1_000_000_000
+HEARTBEAT_S = 0.1
+ELECTION_TIMEOUT_S = 1.0
+PATIENCE_S = 10 * ELECTION_TIMEOUT_S  # V1
+
+LIMITS = LimitsSection(max_in_flight=1000, drain_timeout_s=5.0)
+AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
+
+
+@attrs.frozen
+class Settings:
+    """What a world is like.
+
+    `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`: the newest cluster
+    version that the nodes' programs read.
+    """
+
+    seed: int = 0
+    nodes: int = 3
+    latency_s_max: float = LATENCY_S_MAX
+    disk: DiskOdds = attrs.field(factory=DiskOdds)
+    limits: LimitsSection = LIMITS
+    clock_rates: Mapping[NodeId, float] = attrs.field(factory=dict)
+    snapshot_every: int = NEVER  # log entries
+    reads: int = CLUSTER_VERSION_NEWEST
+    history_file_rows: int = FILE_ROWS
+
+
+class World:
+    """`hosts` by node id. It may be made before the run in which it lives."""
+
+    _nursery: trio.Nursery  # while it is open
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.trace = Trace()
+        self.timers = Timers()
+        self.network = Network(self.timers, self.trace, settings.seed, settings.latency_s_max)
+        self.node_ids = tuple(NodeId(f"n{number}") for number in range(1, settings.nodes + 1))
+        self.hosts = {
+            node_id: Host(config_of(node_id, settings), self.network, settings.seed, settings.disk)
+            for node_id in self.node_ids
+        }
+        for host in self.hosts.values():
+            host.reads = settings.reads
+            host.history_file_rows = settings.history_file_rows
+        self.joiners: dict[NodeId, Host] = {}  # nodes that the cluster did not begin with, and that no judge looks at
+        self.lost: set[NodeId] = set()  # nodes that nothing brings back: the rest must do without
+
+    # Nodes
+
+    async def start(self, *node_ids: NodeId) -> None:
+        """Start these nodes, or all of them; return when they serve or have ended.
+
+        Those that join are not waited for: they may have to wait for the others.
+        """
+        for node_id in node_ids or self.node_ids:
+            host = self.hosts[NodeId(node_id)]
+            if host.config.cluster.join:
+                self._nursery.start_soon(host.start, self._nursery)
+            else:
+                await self.start_host(host)
+
+    async def start_host(self, host: Host) -> None:
+        """Start the process of one that may be no member; return when it serves or has ended."""
+        await host.start(self._nursery)
+
+    async def crash(self, node_id: NodeId) -> None:
+        """End a node without notice."""
+        await self.hosts[node_id].kill()
+
+    def node(self, node_id: NodeId) -> Node:
+        node = self.hosts[node_id].node
+        assert node is not None, f"{node_id} does not run"
+        return node
+
+    def running(self) -> list[Node]:
+        return [host.node for host in self.hosts.values() if host.node is not None]
+
+    def leaders(self) -> list[NodeId]:
+        return [node.identity.node_id for node in self.running() if node.replica.leads]
+
+    def followers(self) -> list[NodeId]:
+        return [node_id for node_id in self.node_ids if node_id not in self.leaders()]
+
+    async def wait_leader(self, *, other_than: NodeId | None = None) -> NodeId:
+        """Wait until a node leads and serves."""
+        with trio.fail_after(PATIENCE_S):
+            while True:
+                for node_id in self.leaders():
+                    if node_id != other_than and self.node(node_id).replica.raft.can_serve:
+                        return node_id
+                await self.pause()
+
+    async def wait_until(self, holds: Callable[[], object], *, within_s: float = PATIENCE_S) -> None:
+        """Wait for something that causes no event."""
+        with trio.fail_after(within_s):
+            while not holds():
+                await self.pause()
+
+    async def pause(self) -> None:
+        """Let a moment of the world's time pass."""
+        await trio.sleep(0.01)
+
+    # The run
+
+    @asynccontextmanager
+    async def open(self) -> AsyncIterator[None]:
+        """Let things happen; whatever still runs at the end is ended with it."""
+        async with trio.open_nursery() as self._nursery:
+            self._nursery.start_soon(self.timers.run)
+            try:
+                yield
+            finally:
+                for host in (*self.hosts.values(), *self.joiners.values()):
+                    host.clear_away()
+                self._nursery.cancel_scope.cancel()
+
+
+def address_of(node_id: NodeId) -> str:
+    return f"{node_id}:1"
+
+
+def config_of(node_id: NodeId, settings: Settings) -> Config:
+    """A clock that runs fast by a tenth ticks every 45 ms, and so counts shorter heartbeats and timeouts."""
+    names = [NodeId(f"n{number}") for number in range(1, settings.nodes + 1)]
+    rate = settings.clock_rates.get(node_id, 1.0)
+    return Config(
+        node=NodeSection(id=node_id, data_dir=f"/{node_id}"),
+        cluster=ClusterSection(name=CLUSTER, bootstrap={name: address_of(name) for name in names}),
+        listen=ListenSection(address=address_of(node_id), advertise=address_of(node_id)),
+        raft=RaftSection(heartbeat_s=HEARTBEAT_S / rate, election_timeout_s=ELECTION_TIMEOUT_S / rate),
+        storage=StorageSection(
+            segment_size_bytes=SEGMENT_BYTES, snapshot_every=settings.snapshot_every, min_free_bytes=2**20
+        ),
+        limits=settings.limits,
+    )
