@@ -14,7 +14,7 @@ COPY pyproject.toml README.md LICENSE /src/
 COPY bankd /src/bankd
 COPY bankctl /src/bankctl
 RUN python3 -m venv /opt/bank-cluster \
-    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,tls]" \
+    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,tls]" \
     && /opt/bank-cluster/bin/pip uninstall --yes pip
 
 FROM python
