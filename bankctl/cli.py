@@ -61,7 +61,7 @@ def run(argv: Sequence[str], host: Host) -> Exit:
         if isinstance(asked, HelpRequest):
             return show_help(asked, printer)
         options = asked.options
-        printer = Printer(host, Format(options.output), options.color, options.quiet, options.verbose)
+        printer = Printer(host, Format(options.output), options.color, options.quiet, options.verbose, options.excel)
         for name in asked.empty:
             printer.note(f"{name} is empty, which counts as not set")
         for sentence in ignored_flags(asked):

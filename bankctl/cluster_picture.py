@@ -82,6 +82,7 @@ def head(sample: Sample, room: int) -> Iterator[Line]:
         [
             f"{rfc3339(sample.time_ns)[:19]}Z",
             f"accounts {latest_status.accounts}",
+            *([] if latest_status.holds is None else [f"holds {latest_status.holds.open}"]),
             f"sum {view.sum_in_words}",
             f"commit {latest_status.commit_index}",
         ],

@@ -1,5 +1,6 @@
 """The context of one command: its options, printer and client, and the time that is left."""
 
+import os
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,6 +21,7 @@ from bankd.types import LINEARIZABLE, ReadMode
 
 if TYPE_CHECKING:
     from bankd.client import SyncBankClient
+    from bankd.embedded.node import EmbeddedNode
 
 T = TypeVar("T")
 
@@ -45,6 +47,7 @@ class CommandContext:
         self.printer = printer
         self.reached: Reached | None = None
         self._bank: SyncBankClient | None = None
+        self._node: EmbeddedNode | None = None  # of --data
         self._explainer: Explainer | None = None
         self._context_in_use = ""
         self._started_at = time.monotonic()
@@ -59,6 +62,8 @@ class CommandContext:
         self.stop_explaining()
         if self._bank is not None:
             self._bank.close()
+        if self._node is not None:
+            self._node.close()
 
     def stop_explaining(self) -> None:
         """From now on, say no longer why a call takes long."""
@@ -71,7 +76,7 @@ class CommandContext:
             from bankd.client import SyncBankClient  # half of a start; `version` does without it
 
             self._bank = self.make_client(SyncBankClient)
-            if self.printer.takes_notes:
+            if self.printer.takes_notes and self._node is None:
                 self._explainer = Explainer(self._bank, self.target.endpoints, self.options.timeout, self.printer)
         return self._bank
 
@@ -106,11 +111,33 @@ class CommandContext:
                 token = read_token(options.token_file, self.printer.host)
         except ValueError as error:
             raise usage(str(error), "correct --token-file") from None
-        return Target(options.endpoints, options.cluster, options.ca, options.certificate, options.key, token)
+        files = options.ca, options.certificate, options.key
+        return Target(options.endpoints, options.cluster, *files, token, options.id_prefix)
+
+    @property
+    def id_prefix(self) -> str:
+        """What the ids that this command makes begin with. Raises as `target` does."""
+        return self.target.id_prefix if self.options.data is None else self.options.id_prefix
 
     def make_client(self, kind: Callable[..., T], **arguments: object) -> T:
         """Make a client for the cluster of this command. Raises CommandFailed (usage): a certificate cannot be used."""
-        return make_client(self.target, kind, **arguments)
+        if self.options.data is None:
+            return make_client(self.target, kind, **arguments)
+        node = self._node or self._open_folder(self.options.data)
+        return kind(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
+
+    def _open_folder(self, folder: str) -> "EmbeddedNode":
+        """Run the bank of --data until the command ends. Raises NodeError, or CommandFailed (usage)."""
+        if not os.path.isdir(folder):  # A mistyped name must not become a new bank.
+            raise usage(f"there is no folder {folder}", "correct --data; for a new bank, make an empty folder first")
+        from bankd.embedded import make_node
+
+        try:
+            self._node = node = make_node(os.path.abspath(folder), cluster=self.options.cluster)
+        except ValueError as error:
+            raise usage(str(error), "correct --cluster") from None
+        node.open()
+        return node
 
     def left_s(self) -> float | None:
         """What is left of --timeout; None: no end, each call has the client's own.
@@ -180,7 +207,14 @@ def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> 
     """Raises CommandFailed (usage): a certificate cannot be used."""
     files = {name: getattr(target, name) or None for name in ("ca", "certificate", "key")}
     try:
-        return kind(target.endpoints, cluster=target.cluster, token=target.token, **files, **arguments)
+        return kind(
+            target.endpoints,
+            cluster=target.cluster,
+            token=target.token,
+            id_prefix=target.id_prefix,
+            **files,
+            **arguments,
+        )
     except ValueError as error:
         raise usage(str(error), "correct --ca, --certificate, --key and --token-file, or the context") from None
 

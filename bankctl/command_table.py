@@ -9,14 +9,16 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
-from bankctl.money import parse_money
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import OPERATOR_COMMANDS, REMOTE
 from bankctl.parsing.transaction_table import (
     ACCOUNT,
     ADD_CURRENCY,
     CLOSE_ACCOUNT,
+    CLOSE_PERIOD,
     CURRENCY,
+    HOLD,
+    HOLD_WRITES,
     HOW_TO_PAY,
     LABEL,
     MEMO,
@@ -37,18 +39,20 @@ from bankctl.values import (
     parse_duration,
     parse_encoding,
     parse_endpoints,
+    parse_id_prefix,
     parse_kinds,
     parse_read_mode,
     parse_run,
     to_kinds,
 )
+from bankd.money_text import parse_money
 
 COMPLETE: Final = "__complete"  # called by the completion scripts
 
 FORMATS: Final = ("text", "table", "json", "jsonl", "csv")
 COLORS: Final = ("auto", "always", "never")
 READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
-FILE_FORMATS: Final = ("csv", "jsonl")
+FILE_FORMATS: Final = ("csv", "jsonl", "parquet")
 SHELLS: Final = ("bash", "zsh", "fish")
 
 OUTPUT_SUMMARY: Final = (
@@ -59,13 +63,16 @@ OUTPUT_SUMMARY: Final = (
 GLOBAL_FLAGS: Final = (
     Flag("--context", "a saved context to use this time (default: the one in use)", "NAME", default="", env="BANKCTL_CONTEXT"),
     Flag("--endpoints", "addresses of nodes; one that answers is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
+    Flag("--data", "use the bank in this folder, without a server; no other process may have it open", "DIR"),
     Flag("--cluster", "fail if the cluster has another name", "NAME", default="", env="BANKCTL_CLUSTER"),
     Flag("--ca", "use TLS; a PEM file with the CA of the cluster", "FILE", default="", env="BANKCTL_CA"),
     Flag("--certificate", "a PEM file with your client certificate; needs --key", "FILE", default="", env="BANKCTL_CERTIFICATE"),
     Flag("--key", "a PEM file with the private key of the certificate", "FILE", default="", env="BANKCTL_KEY"),
     Flag("--token-file", "a file with your token, readable only for you, or - to be asked for it. BANKCTL_TOKEN may hold the token itself", "FILE", default="", env="BANKCTL_TOKEN_FILE"),
+    Flag("--id-prefix", "begin every id that bankctl makes with this; ids that you give stay as they are", "TEXT", parse_id_prefix, "", env="BANKCTL_ID_PREFIX"),
     Flag("--timeout", "time limit of the whole command, such as 500ms or 2s", "TIME", parse_duration, env="BANKCTL_TIMEOUT"),
     Flag("--output", OUTPUT_SUMMARY, "FORMAT", one_of(FORMATS), default="text", offers=FORMATS, short="-o", env="BANKCTL_OUTPUT"),
+    Flag("--excel", "write CSV with a byte order mark, without which Excel shows other letters for é or ü; it implies -o csv"),
     Flag("--color", "auto, always or never", "WHEN", one_of(COLORS), "auto", COLORS, env="BANKCTL_COLOR"),
     Flag("--quiet", "print no progress and no notes, only warnings and errors", short="-q"),
     Flag("--verbose", "print more details", short="-v"),
@@ -84,22 +91,33 @@ TIMEZONE: Final = Flag(
 )
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
-    "--kind", "rows of these kinds instead of transfers alone: transfer, open, update, check, currency, transaction, empty, or all", "KIND,...",
+    "--kind", "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, check, currency, transaction, empty, or all", "KIND,...",
     parse_kinds, offers=KINDS, collect=to_kinds,
 )  # fmt: skip
 WIDE: Final = Flag(
-    "--wide", "always give CSV the columns for currencies, labels and transactions (default: if they are in use)"
+    "--wide", "always give CSV the columns for currencies, labels, transactions and holds (default: if they are in use)"
 )
 ORDERS: Final = ("time", "value-date")
 STATEMENT_ABOUT: Final = """\
-Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid.
+Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid. A hold moves no money, so
+only its captures are listed. Times are shown in --timezone, with their offset. JSON keeps `time` in UTC, and adds `local_time`.
 
 By value date, a transfer that has none counts on the day on which it was recorded, in --timezone. A later transfer may be dated back into any period,
 so this statement names its log index, and --at-index repeats it."""
 HISTORY_ABOUT: Final = """\
 The oldest transfer comes first. With an account, each line has its balance after the transfer. The list ends with what was recorded when the command
 began. A transfer that was refused because an account did not exist belongs to the other account alone. Refusals for the state or the currency of an
-account, or for a ceiling, count for --status as invalid-account (closed, another currency) or limit-exceeded (all others)."""
+account, or for a ceiling or a velocity limit, count for --status as invalid-account (closed, another currency) or limit-exceeded (all others)."""
+ACCOUNTS_ABOUT: Final = """\
+A trial balance has the accounts that were open at that moment, and @opening, which has paid their opening balances. It has no settings or holds. The
+sums follow the list: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. The exit code is 8 if all accounts do not add up
+to 0 in each currency."""
+BALANCE_ABOUT: Final = """\
+The balance includes money that is held. If the account has open holds, the line ends with what is held, what is incoming, and what is available: the
+balance less the floor and what is held. A script that needs these three in any case adds --available."""
+HOLDS_ABOUT: Final = """\
+A hold is due from its expiry time until the ledger has ended it, which usually takes less than a second. It still counts as held, and cannot be
+captured. Ended holds are in `bankctl history --kind hold`, and `bankctl hold show` says how one ended."""
 WATCH_ABOUT: Final = """\
 Shows the changes in the order of the log, and waits for the next one. If the nodes stop answering, it tries again. Each line has the position of its
 change. To continue after a restart, pass the position of the last change that you handled with --after. With -o json, each line is a JSON object.
@@ -113,8 +131,13 @@ EXPORT_ABOUT: Final = """\
 Writes what `bankctl watch --after 0` shows, up to the moment when the command started. If it is interrupted, run it again: it continues after the last
 complete line. In the same way it adds new changes to an older file; --since counts only for a new one. A file that is from another bank, or was exported with another --account, is refused.
 
-A new file has all kinds of rows, and the columns for currencies, settings and transactions if one of its rows needs them. An existing file keeps its
-columns. If it has none for currencies, the export stops at the first change in another currency, with exit code 2."""
+A new file has all kinds of rows, and the columns for currencies, settings, transactions and holds if one of its rows needs them. An existing file keeps its
+columns. If it has none for currencies, the export stops at the first change in another currency, with exit code 2.
+
+With --excel, a new CSV file begins with a byte order mark. An existing file keeps its mark, or stays without one.
+
+With --format parquet, FILE is a folder, which gets the whole history by month, the accounts and the currencies, for tools such as DuckDB or Spark. This is much
+faster, and a later run adds what is new. It needs the extra bank-cluster[parquet], and takes no flag that selects rows or columns."""
 
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
 REVERSE_ABOUT: Final = """\
@@ -122,15 +145,27 @@ Moves money from the account that was paid to the one that paid. The original tr
 returned of it. All reversals of a transfer together never return more than it moved, so a full reversal that is repeated is refused.
 **A part is returned again each time**, unless you give the reversal an id with --tx-id.
 
-For a whole transaction, one new transaction returns what is left of each of its transfers, last first. Its other legs are not undone."""
-FILE: Final = Argument("file", "FILE", "a .csv or .jsonl file, or - for stdin", takes_file=True)
+For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
+undone, and no hold opens again."""
+FILE: Final = Argument("file", "FILE", "a .csv, .jsonl or .parquet file, or - for stdin", takes_file=True)
 FILE_FORMAT: Final = Flag(
-    "--format", "csv or jsonl (default: by the name of the file)", "FORMAT", one_of(FILE_FORMATS), offers=FILE_FORMATS
+    "--format",
+    "csv, jsonl or parquet (default: by the name of the file)",
+    "FORMAT",
+    one_of(FILE_FORMATS),
+    offers=FILE_FORMATS,
 )
 ENCODING: Final = Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding)
 IGNORE: Final = Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default="")
 DECIMAL_MARK: Final = Flag(
     "--decimal-mark", "what stands before the decimals of amounts, . or , (decides 1.250)", "MARK", one_of((".", ","))
+)
+UNITS: Final = Flag(
+    "--units",
+    "what the numbers of a Parquet file count: major (1250 is 1250.00) or minor (1250 is 12.50)",
+    "UNITS",
+    one_of(("major", "minor")),
+    offers=("major", "minor"),
 )
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
@@ -138,10 +173,14 @@ CSV files name their columns (from, to, amount, and optionally tx_id, memo, refe
 Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON lines have amounts in minor units:
 {"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
 and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
+Parquet files need the extra bank-cluster[parquet], and --units if their amounts are integers or floats.
 
 An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
 --run february. A file that was edited is a new batch, and pays all its rows: send refused or corrected rows in a file of their own.
+
+Computed ids begin with --id-prefix. A file that was begun without a prefix keeps its ids. **With another prefix, or without the one that it was sent
+with, a file is a new batch.**
 
 Files that version 0.1.0 sent are recognised, with two exceptions, which are paid again: a file without ids that was saved in another form
 since, and ids whose spaces were removed since, unless each had one space, in front."""
@@ -152,22 +191,22 @@ COMMANDS: Final = (
         ("account create acct1 --initial 12.50", "account create ext:yen --currency JPY --floor none"),
         (ACCOUNT,),
         (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, LABEL),
-        about="An account that is opened with a currency or settings begins with the balance 0. Its money comes from an account with --floor none.",
+        about="An account that is opened with a currency or settings begins with the balance 0. Its money comes from an account with --floor none. `bankctl account update --help` explains the settings.",
     ),
     UPDATE_ACCOUNT,
     CLOSE_ACCOUNT,
     Command(
         ("account", "import"), "open the accounts of a file", "bankctl.commands.account_import:import_accounts",
         ("account import accounts.csv --dry-run", "account import - --format jsonl < accounts.jsonl"), (FILE,),
-        (FILE_FORMAT, ENCODING, IGNORE, DECIMAL_MARK, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
+        (FILE_FORMAT, ENCODING, IGNORE, DECIMAL_MARK, UNITS, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
         ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts:show",
         ("account show acct1", "account show acct1 --read stale"), (ACCOUNT,), (READ,),
     ),
     Command(
-        ("account", "list"), "list accounts, sorted by id", "bankctl.commands.accounts:list_all",
-        ("account list --system -o csv", "account list --prefix shop: --label tier=gold --sum"), (),
+        ("account", "list"), "list accounts, sorted by id", "bankctl.commands.account_list:list_all",
+        ("account list --at 2026-12-01 -o csv", "account list --prefix shop: --label tier=gold --sum"), (),
         (
             Flag("--after", "list only accounts after this one", "ACCOUNT", default=""),
             Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
@@ -175,14 +214,21 @@ COMMANDS: Final = (
             attrs.evolve(LABEL, summary="only accounts that have this label; may be repeated"),
             Flag("--system", "include system accounts, which begin with @"),
             Flag("--sum", "instead of the accounts, show the sum of their balances for each currency"),
-            WIDE, READ,
+            Flag("--at", "a trial balance: the balances right before this time, such as 2026-12-01, and their sums", "TIME", parse_moment),
+            Flag("--at-index", "the same, right after this log index", "INDEX", parse_count),
+            TIMEZONE, WIDE, READ,
         ),
-        timeout_s=None,
+        about=ACCOUNTS_ABOUT, timeout_s=None,
     ),
     ADD_CURRENCY,
     Command(
         ("currency", "list"), "list the currencies and their decimals", "bankctl.commands.accounts:list_currencies",
         ("currency list", "currency list -o json"), (), (READ,),
+    ),
+    CLOSE_PERIOD,
+    Command(
+        ("period", "list"), "list the closed periods", "bankctl.commands.transactions:list_periods",
+        ("period list", "period list -o json"), (), (READ,),
     ),
     Command(
         ("balance",), "show the balance of an account", "bankctl.commands.accounts:balance",
@@ -192,17 +238,20 @@ COMMANDS: Final = (
             Flag("--at", "the balance right before this time, such as 2026-11-01T12:30", "TIME", parse_moment, timeout_s=HISTORY_S),
             Flag("--at-index", "the balance right after this log index", "INDEX", parse_count, timeout_s=HISTORY_S),
             TIMEZONE,
+            Flag("--available", "show what is held, incoming and available, also without a hold"),
         ),
+        about=BALANCE_ABOUT,
     ),
     Command(
         ("history",), "list the transfers of an account, or of all", "bankctl.commands.history:history",
-        ("history acct1 --since 2026-11-01", "history --text rent --newest-first --limit 20"),
+        ("history acct1 --since 2026-11-01", "history --caller shop --newest-first --limit 20"),
         (Argument("account", "ACCOUNT", "only transfers from or to this account", required=False),),
         (
             SINCE, UNTIL, TIMEZONE,
             Flag("--status", "only transfers with this outcome", "OUTCOME", one_of(OUTCOMES), offers=OUTCOMES),
             Flag("--text", "only transfers whose memo or reference contains this, in upper or lower case", "TEXT", default=""),
             Flag("--reference", "only transfers with exactly this reference", "TEXT"),
+            Flag("--caller", "what the caller of this name did: its rows of all kinds, unless you add --kind", "NAME"),
             KIND, WIDE,
             Flag("--newest-first", "begin with the newest transfer"),
             Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
@@ -214,7 +263,8 @@ COMMANDS: Final = (
         ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.statement:statement",
         ("statement acct1 --month 2026-11 --by value-date", "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv"), (ACCOUNT,),
         (
-            Flag("--month", "a month, such as 2026-11", "MONTH", parse_month), SINCE, UNTIL, TIMEZONE,
+            Flag("--month", "a month, such as 2026-11", "MONTH", parse_month), SINCE, UNTIL,
+            attrs.evolve(TIMEZONE, summary="time zone of the period and of the times that are shown, such as Europe/Zurich"),
             Flag("--by", "time or value-date: what decides the period and the order of a transfer", "ORDER", one_of(ORDERS), "time", ORDERS),
             Flag("--at-index", "by value date, only what was recorded up to this log index", "INDEX", parse_count),
             WIDE, READ,
@@ -233,14 +283,17 @@ COMMANDS: Final = (
         about=WATCH_ABOUT, timeout_s=None,
     ),
     Command(
-        ("export",), "write every opened account and decided transfer to a file", "bankctl.commands.export:export",
+        ("export",), "write every opened account and decided transfer to a file or a folder", "bankctl.commands.export:export",
         ("export history.csv", "export acct1.jsonl --account acct1 --since 2026-11-01"),
-        (Argument("file", "FILE", "a .csv or .jsonl file; if it exists, it is continued", takes_file=True),),
+        (Argument("file", "FILE", "a .csv or .jsonl file, or a folder for Parquet; if it exists, it is continued", takes_file=True),),
         (
             Flag("--account", "only the opening of this account, and the transfers from or to it", "ACCOUNT"),
-            SINCE, UNTIL, TIMEZONE, FILE_FORMAT,
+            SINCE, UNTIL, TIMEZONE,
+            Flag("--format", "csv, jsonl or parquet (default: csv or jsonl, by the name of the file)", "FORMAT", one_of(FILE_FORMATS), offers=FILE_FORMATS),
             Flag("--force", "replace FILE if it exists"),
             attrs.evolve(WIDE, summary="give a new file all columns, so that it can later take any change"),
+            Flag("--backup", "for Parquet: read this backup, and no cluster", "FILE"),
+            Flag("--node", "for Parquet: node to read from (default: a follower, if there is one)", "NODE"),
             READ,
         ),
         about=EXPORT_ABOUT, timeout_s=None,
@@ -256,10 +309,26 @@ COMMANDS: Final = (
         about=TX_ID_ABOUT,
     ),
     SUBMIT,
+    *HOLD_WRITES,
+    Command(
+        ("hold", "list"), "list the holds that are open or due, sorted by id", "bankctl.commands.holds:list_open",
+        ("hold list", "hold list ann -o csv"), (Argument("account", "ACCOUNT", "only holds from or to this account", required=False),),
+        (
+            Flag("--after", "list only holds after this one", "HOLD", default=""),
+            Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
+            READ,
+        ),
+        about=HOLDS_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("hold", "show"), "show what a hold still holds, or how it ended", "bankctl.commands.holds:show",
+        ("hold show stay-4", "hold show order-7#1 -o json"), (HOLD,), (READ,),
+        about="Lists the hold with its captures, releases and expiry. In CSV and JSON lines, each of these rows has the state of the hold as hold_state.\nThe exit code is 1 if the hold was refused, and 3 if it is not recorded.",
+    ),
     Command(
         ("reverse",), "return the money of a transfer or a transaction, or a part of it", "bankctl.commands.transfers:reverse",
         ("reverse rent-2025-01", "reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back"),
-        (Argument("original", "TX_ID", "the id of a transfer, of a leg such as order-7#2, or of a whole transaction"),),
+        (Argument("original", "TX_ID", "the id of a transfer or a capture, of a leg such as order-7#2, or of a whole transaction"),),
         (
             Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
             Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
@@ -283,6 +352,7 @@ COMMANDS: Final = (
             ENCODING,
             IGNORE,
             DECIMAL_MARK,
+            UNITS,
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),
@@ -292,7 +362,7 @@ COMMANDS: Final = (
     Command(
         ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
         ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
-        (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),), ignores=(*REMOTE, "--output"),
+        (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),), ignores=(*REMOTE, "--output", "--excel"),
     ),
     Command(
         ("version",), "show the version of bankctl", "bankctl.cli:version",
@@ -303,7 +373,13 @@ COMMANDS: Final = (
 GROUPS: Final = (
     Group((), "the command line of a bank-cluster", ("balance acct1", "cluster status --endpoints 127.0.0.1:7411")),
     Group(("account",), "accounts", ("account create acct1 --initial 12.50", "account list")),
+    Group(
+        ("hold",),
+        "money that is reserved, and paid later",
+        ("hold create ann hotel 300.00 --tx-id stay-4", "hold capture stay-4 280.00"),
+    ),
     Group(("currency",), "currencies", ("currency add JPY --exponent 0", "currency list")),
+    Group(("period",), "closed periods", ("period close 2026-11", "period list")),
     Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
     Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
     Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),

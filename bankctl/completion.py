@@ -26,7 +26,7 @@ _bankctl() {
         compopt -o filenames
         COMPREPLY=($(compgen -f -- "${COMP_WORDS[COMP_CWORD]}"))
     else
-        [[ $found == *: ]] && compopt -o nospace
+        [[ $found == *[:=] ]] && compopt -o nospace
         COMPREPLY=($found)
     fi
 }

@@ -37,6 +37,7 @@ class Target:
     certificate: str = _text()
     key: str = _text()
     token: str = _text(secret=True)
+    id_prefix: str = _text()
 
     def completed(self, given: Set[str], saved: "Target") -> "Target":
         """Return this target, with the saved one's values for all fields but the `given` ones.
@@ -44,7 +45,7 @@ class Target:
         Who you are is one thing, and is told only to nodes that the saved CA vouches for. So if a CA or a part of an
         identity is given, the saved identity is left out.
         """
-        from_saved = {"endpoints", "cluster", "ca"} - given
+        from_saved = {"endpoints", "cluster", "ca", "id_prefix"} - given
         if not given & (IDENTITY | {"ca"}):
             from_saved |= IDENTITY
         return attrs.evolve(self, **{name: getattr(saved, name) for name in from_saved})

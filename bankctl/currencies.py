@@ -7,13 +7,12 @@ Decimals are never guessed: without a currency, the command fails and sends noth
 """
 
 from collections.abc import Callable, Collection
-from contextlib import suppress
 from typing import Final
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.lookups import ONE_BY_ONE_MAX, Lookups
-from bankd.errors import AccountNotFound, BankError, Code, Exit
+from bankctl.lookups import ONE_BY_ONE_MAX, Lookups, if_known
+from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
 
 READS: Final = (Stale(), LINEARIZABLE)
@@ -80,7 +79,7 @@ class Currencies:
             return self.named(self._of_new_accounts[account])
         for read in READS:
             if account not in self._by_account:
-                with suppress(AccountNotFound):
+                with if_known():
                     found = self._context.bank.get_balance(account, read=read, timeout_s=self._context.left_s())
                     self._by_account[account] = Currency(found.currency, found.exponent)
         return self._by_account.get(account)

@@ -6,7 +6,8 @@ the client. The message says what happened, the hint what to do next.
 A command that writes keeps a `Reached` in its context. Whatever cuts it short, the error then says how far it came.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
@@ -74,6 +75,17 @@ ENDINGS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSErro
 def usage(message: str, hint: str = "see bankctl --help") -> CommandFailed:
     """What was typed cannot be understood. Nothing was sent."""
     return CommandFailed(Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "USAGE", message, hint))
+
+
+@contextmanager
+def needing_pyarrow(what: str) -> Iterator[None]:
+    """Surround the imports of what needs the extra `parquet`. Raises CommandFailed (usage) if that is missing."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        if (error.name or "").partition(".")[0] != "pyarrow":
+            raise
+        raise usage(f"{what} needs the package pyarrow", "pip install 'bank-cluster[parquet]'") from None
 
 
 # From the special to the general: the first class that fits gives the code.
@@ -145,15 +157,15 @@ def refusal(reason: str, message: str, hint: str = "") -> CommandFailed:
     return CommandFailed(Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, hint))
 
 
-def failure_of(error: BankError, exponent: int | None = None) -> Failure:
-    """The Failure of a client's error. `exponent` is that of its currency, if it names one."""
+def failure_of(error: BankError, exponent: int | None = None, noun: str = "transfer") -> Failure:
+    """The Failure of a client's error. `exponent` is that of its currency, if it names one. `noun` is what was sent."""
     code = exit_code(error)
     return Failure(
         exit=code,
         code=error.code,
         reason=error.reason,
         message=message_of(error, exponent),
-        hint=hint_of(error, code),
+        hint=hint_of(error, code, noun),
         retryable=error.retryable,
         metadata=error.metadata,
     )
@@ -186,20 +198,30 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
     return str(error)
 
 
-def hint_of(error: BankError, code: Exit) -> str:
+def hint_of(error: BankError, code: Exit, noun: str) -> str:
     tx_id = error.metadata.get("client_tx_id", "")
+    if "id_prefix" in error.metadata:
+        return "begin your own ids so, and give --id-prefix for those that bankctl makes"
+    if error.metadata.get("needs") == "account":
+        return "add an account as --help shows; bankctl account list shows yours"
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
         advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes
         return f"{advice}; see: bankctl status {error.metadata['reverses']}"
     if isinstance(error, errors.UnknownCurrency):
         return "see bankctl currency list, and bankctl currency add"
+    if tx_id and isinstance(error, errors.HoldNotOpen):  # a new id would not help
+        return f"{noun} {tx_id} is recorded as refused; see: bankctl hold show {error.metadata['hold']}"
+    if tx_id and isinstance(error, errors.PeriodClosed):
+        return f"{noun} {tx_id} is recorded as refused; use a new id, with a value date in an open period"
     if tx_id and isinstance(error, errors.TransferRefused):
-        return f"transfer {tx_id} is recorded as refused; use a new id to try again"
+        return f"{noun} {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):
-        return f"the first outcome stands, see: bankctl status {tx_id}; use a new id for another transfer"
+        return f"the first outcome stands, see: bankctl status {tx_id}; use a new id for another {noun}"
     if isinstance(error, errors.AccountExists) and "account" in error.metadata:
         return f"see: bankctl account show {error.metadata['account']}"
+    if error.reason == "CLUSTER_VERSION_TOO_LOW":  # the node's message says what to do
+        return ""
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
 
 

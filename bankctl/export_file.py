@@ -10,6 +10,7 @@ between.
 import csv
 import json
 import os
+from codecs import BOM_UTF8
 from collections.abc import Iterable, Sequence
 from io import StringIO
 from typing import BinaryIO, Final
@@ -33,10 +34,12 @@ class Lines:
 
     columns: Sequence[Column]
     is_csv: bool
+    has_mark: bool = False  # The header follows a byte order mark, by which Excel knows that the file is UTF-8.
 
     @property
     def head(self) -> bytes:
-        return _csv_lines([[column.key for column in self.columns]]) if self.is_csv else b""
+        mark = BOM_UTF8 if self.has_mark else b""
+        return mark + _csv_lines([[column.key for column in self.columns]]) if self.is_csv else b""
 
     @property
     def first_bytes(self) -> bytes:
@@ -51,10 +54,10 @@ class Lines:
     @property
     def narrow(self) -> "Lines":
         """The same without these columns, as earlier programs wrote it."""
-        return Lines([column for column in self.columns if not column.rare], self.is_csv)
+        return attrs.evolve(self, columns=[column for column in self.columns if not column.rare])
 
     def as_in(self, stream: BinaryIO) -> "Lines | None":
-        """Return the lines of an existing file, which keeps its columns, or None if it has no whole line yet.
+        """Return the lines of an existing file, which keeps its header, or None if it has no whole line yet.
 
         JSON lines have no header. There, every line of a wide file has an exponent.
         """
@@ -63,8 +66,9 @@ class Lines:
             return None
         if not self.is_csv:
             return self if b'"exponent":' in first_line else self.narrow
-        earlier = [Lines(self.columns[:count], True) for count in range(len(self.narrow.columns), len(self.columns))]
-        return next((lines for lines in earlier if lines.head == first_line), self)
+        has_mark, counts = first_line.startswith(BOM_UTF8), range(len(self.narrow.columns), len(self.columns) + 1)
+        known = [Lines(self.columns[:count], True, has_mark) for count in counts]
+        return next((lines for lines in known if lines.head == first_line), self)
 
     def encode(self, rows: Iterable[Row]) -> bytes:
         if self.is_csv:

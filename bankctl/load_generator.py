@@ -73,6 +73,7 @@ class Plan:
     concurrency: int
     batch: int
     duration_s: float
+    id_prefix: str = ""
 
     @property
     def prefix(self) -> str:
@@ -115,6 +116,7 @@ class Load:
         self._expected = {f"{plan.prefix}{number:06}": INITIAL_BALANCE for number in range(plan.accounts)}
         self._accounts = list(self._expected)
         self._random = Random(plan.name)
+        self._id_start = plan.id_prefix + plan.prefix
         self._ids = count()
         self._unsettled: list[TransferRequest] = []
         self._sample: dict[int, TransferRequest] = {}  # of those acknowledged; each is as likely to be in it
@@ -176,9 +178,8 @@ class Load:
 
     def _draw(self) -> TransferRequest:
         source, target = self._random.sample(self._accounts, 2)
-        return TransferRequest(
-            source, target, self._random.randint(1, AMOUNT_MAX), f"{self._plan.prefix}{next(self._ids)}"
-        )
+        tx_id = f"{self._id_start}{next(self._ids)}"
+        return TransferRequest(source, target, self._random.randint(1, AMOUNT_MAX), tx_id)
 
     def _record(self, row: TransferRequest, transfer: Transfer) -> None:
         if transfer.error is None:

@@ -5,18 +5,28 @@ is named.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager
 from typing import Any, Final
 
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankd.client import Account, Change, Transfer
+from bankd.client import Account, Change, Hold, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError
-from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LogIndex, TransferStatus
+from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
 
 ONE_BY_ONE_MAX: Final = 16  # more are asked for side by side, which takes trio and its 0.1 s to load
 LISTED_IN_TIME_OF_ONE: Final = 20  # so many accounts are listed in the time that it takes to ask for one balance
 SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
+
+
+@contextmanager
+def if_known() -> Iterator[None]:
+    """Pass over an account that does not exist, or that a tenant does not see. It may pay the latter all the same."""
+    try:
+        yield
+    except BankError as error:
+        if not isinstance(error, AccountNotFound) and not {"read_prefix", "account"} <= error.metadata.keys():
+            raise
 
 
 class Lookups:
@@ -77,7 +87,7 @@ class Lookups:
         found = {one.account: one for one in self.existing(names, index)}
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
-        for change in self._changes(index, last_index) if last_index > index else ():  # that others made meanwhile
+        for change in self.changes(index, last_index) if last_index > index else ():  # that others made meanwhile
             if change.account is not None:
                 balances.pop(change.account.account, None)
             elif (moved := change.transfer) is not None and moved.status is TransferStatus.COMMITTED_OK:
@@ -96,12 +106,16 @@ class Lookups:
             yield from page.accounts
             after, more = page.accounts[-1].account if page.accounts else "", page.more
 
-    def _changes(self, after: int, last_index: int) -> Iterator[Change]:
-        """The changes behind one log index, up to another."""
+    def changes(self, after: int, last_index: int, kinds: Collection[LegKind] = ()) -> Iterator[Change]:
+        """The changes behind one log index, up to another. With `kinds`, it has these rows in place of payments."""
         position, more = str(after), True
         while more:
             page = self._context.bank.list_changes(
-                after=position, limit=PAGE_ROWS, read=AtLeast(LogIndex(last_index)), timeout_s=self._left_s()
+                after=position,
+                limit=PAGE_ROWS,
+                kinds=kinds,
+                read=AtLeast(LogIndex(last_index)),
+                timeout_s=self._left_s(),
             )
             for change in page.changes:
                 if change.index > last_index:
@@ -113,6 +127,10 @@ class Lookups:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
 
+    def hold(self, hold_id: str, *, at_least: int) -> Hold | None:
+        """The hold with this id, as of this index or later."""
+        return self._context.bank.get_hold(hold_id, at_least=at_least, timeout_s=self._left_s())
+
     def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
         """What a call of the client answers for each id. An id that the ledger does not know is left out."""
         ids = [id_ for id_ in ids if ids_well_formed((id_,))]
@@ -123,7 +141,7 @@ class Lookups:
             return run_in_time(self._context, lambda: self._side_by_side(call, ids, options))
         found = {}
         for id_ in ids:
-            with suppress(AccountNotFound):
+            with if_known():
                 found[id_] = getattr(self._context.bank, call)(id_, timeout_s=self._left_s(), **options)
         return {id_: answer for id_, answer in found.items() if answer is not None}
 
@@ -137,7 +155,7 @@ class Lookups:
         async with self._context.make_client(BankClient) as bank:
 
             async def ask(id_: str) -> None:
-                with suppress(AccountNotFound):
+                with if_known():
                     answer = await getattr(bank, call)(id_, timeout_s=timeout_s, **options)
                     if answer is not None:
                         found[id_] = answer

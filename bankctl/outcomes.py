@@ -1,32 +1,20 @@
-"""A row of the history in words: what was asked, the outcome, and the cause of a refusal.
+"""A row of the history in words: what was asked, and the outcome."""
 
-A refusal stays recorded, so its text names the cause at that time. An older node does not say which account was
-missing. The log shows it: an account that was opened after the transfer did not exist then. Accounts never disappear.
-"""
-
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed
-from bankctl.lookups import Lookups
-from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row, currency_values, to_cells
-from bankctl.rows import SETTINGS, leg_values
-from bankd.client import Account, Transfer
+from bankctl.causes import NOTHING_KNOWN, Background, cause
+from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row, currency_values, to_cells, to_the_millisecond
+from bankctl.rows import HOLD_KINDS, SETTINGS, leg_values, money_of
+from bankd.client import Transfer
 from bankd.core import columns
 from bankd.core.versions import REVERSALS_SINCE
-from bankd.errors import BankError
 from bankd.types import (
     BALANCE_MAX,
-    CURRENCIES_MAX,
-    LABELS_BYTES_MAX,
-    LABELS_MAX,
-    AccountState,
     LegKind,
     Reason,
     TransferStatus,
 )
-from bankd.units import format_money
 
 WORDS: Final[Mapping[TransferStatus, str]] = {
     TransferStatus.UNKNOWN: "unknown",
@@ -53,117 +41,21 @@ STATUS: Final = Kind(
     json=str, cell=status_words, csv=lambda name, _: name, brief=lambda cell: cell.partition(":")[0], takes_row=True
 )
 
-LOOK_S: Final = 1.0  # for each account: the refusal stands, and is printed without the name if this takes longer
-# The refusals that the settings of an account can explain.
-BY_SETTINGS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.ACCOUNT_CLOSED, Reason.CURRENCY_MISMATCH, Reason.ACCOUNT_FROZEN)
 
-
-def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
-    """By transfer id, the accounts that did not exist. A transfer that was not refused for this reason is left out."""
-    refused = [transfer for transfer in answers if transfer.reason is Reason.INVALID_ACCOUNT]
-    known: dict[str, tuple[str, ...]] = {transfer.tx_id: transfer.missing for transfer in refused if transfer.missing}
-    refused = [transfer for transfer in refused if not transfer.missing]  # nodes of 0.2.0 and earlier do not name them
-    if not refused:
-        return known
-    names = {name for transfer in refused for name in (transfer.source, transfer.target)}
-    last_index = max(transfer.index for transfer in refused)
-    try:
-        opened_at = Lookups(context, limit_s=LOOK_S).accounts(names, at_least=last_index)
-    except (BankError, CommandFailed):
-        return known
-    return known | {
-        transfer.tx_id: missing_at(
-            transfer.index, {name: opened_at.get(name) for name in (transfer.source, transfer.target)}
-        )
-        for transfer in refused
-    }
-
-
-def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
-    """Return which of two accounts a transfer at `index` did not find. `opened` has the index that opened each.
-
-    Commands of one log entry share its index, so an account of the same entry may have been opened before or after the
-    transfer. It was missing if the other account certainly existed.
-    """
-    missing = [account for account, at in opened.items() if at is None or at > index]
-    same_entry = [account for account, at in opened.items() if at == index]
-    return tuple(missing or (same_entry if len(same_entry) == 1 else ()))
-
-
-def find_settings(context: CommandContext, done: Transfer) -> Sequence[Account]:
-    """Return those accounts of a refused transfer whose settings may explain it, because they are still as then."""
-    if done.reason not in BY_SETTINGS:
-        return ()
-    try:
-        found = Lookups(context, limit_s=LOOK_S).settings((done.source, done.target), at_least=done.index)
-    except (BankError, CommandFailed):
-        return ()
-    return [account for account in found if account.updated_index < done.index]
-
-
-def outcome(done: Transfer, missing: tuple[str, ...] = (), accounts: Sequence[Account] = ()) -> str:
-    """As recorded, a refusal with its cause as of then. `accounts` are those of `find_settings`."""
+def outcome(done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
+    """As recorded, a refusal with its cause as of then."""
     if done.reason is None or done.reason is Reason.OK:
         return WORDS[done.status]
-    why = cause(done, missing, accounts)
+    why = cause(done, missing, known)
     return f"{refused_words(done.reason)} ({why})" if why else refused_words(done.reason)
-
-
-def cause(done: Transfer, missing: tuple[str, ...] = (), accounts: Sequence[Account] = ()) -> str:
-    """Return what made the ledger refuse a row, or "" if there is no more to say than the reason."""
-    source, found = done.source, money_of(done, done.available or 0)
-    either = " or ".join(filter(None, (source, done.target)))
-    if done.reason in (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN, Reason.CURRENCY_MISMATCH):
-        return _obstacles(done, accounts)
-    if done.reason is Reason.INSUFFICIENT_FUNDS:
-        return f"{source} had {found}{above_floor(done, accounts)}"
-    if done.reason is Reason.INVALID_REVERSAL and done.available:
-        return f"{found} of {done.reverses} was left to reverse"
-    causes: Mapping[Reason | None, str] = {
-        Reason.INVALID_ACCOUNT: f"{' and '.join(missing or done.missing) or either} did not exist",
-        Reason.INVALID_REVERSAL: f"nothing of {done.reverses} could be reversed",
-        Reason.CEILING_EXCEEDED: f"{done.target} had room for {found} below its ceiling",
-        Reason.CHECK_FAILED: f"the check found {found}",
-        Reason.ACCOUNT_EXISTS: f"{source} existed already",
-        Reason.ACCOUNT_NOT_EMPTY: f"the balance of {source} was not 0",
-        Reason.TOO_MANY_LABELS: f"an account has at most {LABELS_MAX} labels, of {LABELS_BYTES_MAX} bytes in all",
-        Reason.UNKNOWN_CURRENCY: f"the bank had no currency {done.currency}",
-        Reason.CURRENCY_EXISTS: f"{done.currency} was defined differently, or the default currency had another code",
-        Reason.TOO_MANY_CURRENCIES: f"a bank has at most {CURRENCIES_MAX:,} currencies",
-    }
-    return causes.get(done.reason, "")
-
-
-def above_floor(done: Transfer, accounts: Sequence[Account]) -> str:
-    """Return the words that follow what the source had, if that was not its balance."""
-    return " above its floor" if any(one.account == done.source and one.floor for one in accounts) else ""
-
-
-def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
-    """Name the account whose state or currency refused a transfer, or else both."""
-    if done.reason is Reason.CURRENCY_MISMATCH:
-        wanted = done.currency or "the default currency"
-        known = [f"{one.account} has {one.currency or 'the default currency'}" for one in accounts]
-        return " and ".join(known) + f", and both need {wanted}" if known else f"both accounts need {wanted}"
-    if done.reason is Reason.ACCOUNT_CLOSED:
-        closed = [one.account for one in accounts if one.state is AccountState.CLOSED]
-        return " and ".join(f"{name} was closed" for name in closed) or f"{done.source} or {done.target} was closed"
-    stops = {done.source: (AccountState.NO_DEBITS, "debits"), done.target: (AccountState.NO_CREDITS, "credits")}
-    known = [
-        f"{one.account} allowed no {stops[one.account][1]}"
-        for one in accounts
-        if one.state in (AccountState.FROZEN, stops[one.account][0])
-    ]
-    return " and ".join(known) or f"{done.source} allowed no debits, or {done.target} no credits"
-
-
-def money_of(holder: Transfer | Account, minor_units: int) -> str:
-    """Write an amount in the currency of this row or account."""
-    return format_money(minor_units, holder.exponent, holder.currency)
 
 
 def action(done: Transfer) -> str:
     """Return what a row was to do, such as `ann -> bob  12.50` or `update ann  state frozen`."""
+    if done.kind in HOLD_KINDS:
+        return (
+            f"{' '.join(filter(None, (done.kind, done.hold)))}  {done.source} -> {done.target}  {effect_on_hold(done)}"
+        )
     if done.kind in (LegKind.TRANSFER, LegKind.EMPTY):
         amount = money_of(done, done.amount)
         if done.up_to:
@@ -176,8 +68,26 @@ def action(done: Transfer) -> str:
         return (
             f"currency {done.currency}  exponent {done.exponent}{'  default' * bool(done.settings.get('is_default'))}"
         )
+    if done.kind is LegKind.CLOSE_PERIOD:
+        return f"close all days up to {done.settings['last_day']}"
     currency = f"  currency {done.currency}" if done.kind is LegKind.OPEN and done.currency else ""
     return "  ".join([f"{done.kind} {done.source}{currency}", *named_values(SETTINGS, row_of(done))])
+
+
+def effect_on_hold(done: Transfer) -> str:
+    """Return the amount of a hold, a capture, a release or an expiry, and what became of the rest."""
+    forced = ["forced"] if done.force else []
+    if done.kind is LegKind.HOLD:
+        amount = money_of(done, done.asked)
+        if done.up_to:
+            amount = f"{money_of(done, done.held or 0)} (up to {amount})" if done.ok else f"up to {amount}"
+        expiry = "never expires" if done.expires_ns is None else f"expires {to_the_millisecond(done.expires_ns)}"
+        return "  ".join([amount, *forced, *([expiry if done.held else "no hold opened"] if done.ok else [])])
+    figure = done.amount if done.kind is LegKind.CAPTURE else done.released or done.asked
+    parts = [money_of(done, figure) if figure else "the rest", *forced]
+    parts += [f"released {money_of(done, done.released)}"] if done.amount and done.released else []
+    parts += [f"still held {money_of(done, done.held)}"] if done.held else []
+    return "  ".join(parts)
 
 
 def named_values(wanted: Sequence[Column], row: Row) -> list[str]:

@@ -7,15 +7,16 @@ time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bank
 """
 
 import re
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final
 
 from bankctl.errors import usage
+from bankd.client.core.arguments import first_of_month, time_zone
 from bankd.client.core.arguments import moment as to_ns
 from bankd.commandline.output import suggestion
 
 _NS_MAX: Final = 2**64 - 1000  # later times are clamped
-_MONTH: Final = re.compile(r"([0-9]{4})-([0-9]{2})", re.ASCII)
 _MOMENT: Final = re.compile(
     r"""
     (?P<day> \d{4}-\d\d-\d\d | \d{8} | \d{4}-W\d\d(-\d)? | \d{4}W\d{2,3} )
@@ -57,22 +58,16 @@ def parse_moment(text: str) -> Moment:
 
 def parse_month(text: str) -> datetime:
     """The beginning of a month such as 2026-11, in no zone yet."""
-    found = _MONTH.fullmatch(text)
-    if found is None or not 1 <= int(found[2]) <= 12 or not 1970 <= int(found[1]) < 2500:
-        raise ValueError(f"{text!r} is not a month: write it as 2026-11")
-    return datetime(int(found[1]), int(found[2]), 1)
+    return datetime.combine(first_of_month(text), time())
 
 
 def parse_zone(text: str) -> tzinfo:
     """A time zone by its name, such as Europe/Zurich."""
-    if text.upper() == "UTC":  # known also where no zones are installed
-        return UTC
-    from zoneinfo import ZoneInfo, available_timezones  # takes some milliseconds, which other commands do without
+    with suppress(ValueError):
+        return time_zone(text)
+    from zoneinfo import available_timezones  # takes some milliseconds, which other commands do without
 
-    try:
-        return ZoneInfo(text)
-    except (ValueError, OSError, LookupError):
-        known = available_timezones() - {"localtime"}
+    known = available_timezones() - {"localtime"}
     if not known:
         raise ValueError(
             f"{text!r} cannot be looked up, because this machine has no time zone database: "
@@ -112,7 +107,3 @@ def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tupl
     if until_ns is not None and until_ns < since_ns:
         raise usage("--until is before --since", "exchange them")
     return since_ns, until_ns
-
-
-def next_month(month: datetime) -> datetime:
-    return month.replace(year=month.year + month.month // 12, month=month.month % 12 + 1)

@@ -1,9 +1,10 @@
-"""The columns that transactions add to a row of the history, and the values of a row for them.
+"""The columns that transactions and holds add to a row of the history, and the values of a row for them.
 
 All of them are rare: a bank that uses none of this prints what it always did.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from datetime import date
 from operator import attrgetter
 from typing import Final
 
@@ -16,6 +17,7 @@ from bankctl.printing.columns import (
     EXACT_TEXT,
     MONEY,
     SMALL_INT,
+    TIME,
     USER_LABELS,
     WORD,
     YES_NO,
@@ -25,15 +27,27 @@ from bankctl.printing.columns import (
     Value,
     has_rare_values,
 )
-from bankd.client import Transfer
-from bankd.types import BALANCE_MAX, LegKind
+from bankctl.printing.limits import LIMITS, USE
+from bankd.client import Account, Hold, Transfer
+from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
+from bankd.units import format_money
+
+HOLD_KINDS: Final = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 
 LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
 )
 ASKED: Final = attrs.evolve(MONEY, cell=lambda asked, row: "all" if asked == BALANCE_MAX else MONEY.cell(asked, row))
-# A refused sweep is recorded with the amount that it asked for, which is the largest number.
-AMOUNT: Final = attrs.evolve(MONEY, cell=lambda amount, row: (ASKED if row.get("sweep") else MONEY).cell(amount, row))
+
+
+def _amount_cell(amount: int, row: Row) -> str:
+    """A refused sweep is recorded with the largest number, and a refused capture of the rest with 0."""
+    if row.get("rest") and not amount:
+        return "the rest"
+    return (ASKED if row.get("sweep") else MONEY).cell(amount, row)
+
+
+AMOUNT: Final = attrs.evolve(MONEY, cell=_amount_cell)
 # Those of the other kinds of legs, as they were sent.
 SETTINGS: Final = (
     Column("floor", BOUND, aside=True, rare=True),
@@ -46,11 +60,25 @@ SETTINGS: Final = (
     Column("available_min", MONEY, aside=True, rare=True),
     Column("available_max", MONEY, aside=True, rare=True),
     Column("is_default", YES_NO, aside=True, rare=True),
+    Column("velocity", LIMITS, aside=True, rare=True),
+    Column("last_day", WORD, aside=True, rare=True),
+)
+HOLD: Final = Column("hold", EXACT_TEXT, aside=True, rare=True)  # of a capture, a release or an expiry
+EXCEEDED: Final = Column("exceeded", USE, aside=True, rare=True)  # the velocity limit that refused the row
+OF_HOLDS: Final = (
+    HOLD,
+    Column("held", MONEY, aside=True, rare=True),  # after the row
+    Column("released", MONEY, aside=True, rare=True),
+    Column("rest", YES_NO, in_table=False, rare=True),
+    Column("keep_open", YES_NO, in_table=False, rare=True),
+    Column("expires_at", TIME, "EXPIRES", aside=True, rare=True),
 )
 OTHER_KINDS: Final = (
-    Column("kind", WORD, aside=True, rare=True),
+    Column("kind", WORD, rare=True),
     Column("account", EXACT_TEXT, aside=True, rare=True),
     *SETTINGS,
+    *OF_HOLDS,
+    EXCEEDED,
 )
 
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum, and a batch has many rows
@@ -67,7 +95,7 @@ def leg_columns(text: Kind) -> list[Column]:
         Column("value_date", WORD),
         Column("labels", USER_LABELS),
         Column("caller", text),
-        Column("asked", ASKED),  # with up_to, the most that it was to move
+        Column("asked", ASKED),  # with up_to, the most that it was to move; in a hold or a release, its amount
         Column("up_to", YES_NO, in_table=False),
         Column("sweep", YES_NO),
         Column("force", YES_NO),
@@ -82,13 +110,18 @@ def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: I
     return has_rare_values(columns, first_rows) or (more and Currencies(context).have_codes())
 
 
+def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:
+    """Write an amount in the currency of this row, account or hold."""
+    return format_money(minor_units, holder.exponent, holder.currency)
+
+
 def transaction_id(row: Transfer) -> str:
     """Return the id of the transaction that this row belongs to (K23)."""
     return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
 
 
 def leg_values(row: Transfer) -> Row:
-    """Return the values for these columns. A row that is no transfer has no amount, so that no program pays it."""
+    """Return the values for these columns. A row that is no payment has no amount, so that no program pays it."""
     is_transfer, reason = row.kind is _TRANSFER, None if row.error is None else row.reason
     has_reason = bool(reason and reason.beyond_status)
     if is_transfer and not has_reason and not any(_UNUSUAL(row)):
@@ -101,21 +134,38 @@ def leg_values(row: Transfer) -> Row:
         "value_date": row.value_date.isoformat() if row.value_date else None,
         "labels": tuple(row.labels.items()) or None,
         "caller": row.caller or None,
-        "asked": row.asked if row.up_to else None,
+        "asked": row.asked or None,
         "up_to": row.up_to or None,
         "sweep": row.sweep or None,
         "force": row.force or None,
+        "exceeded": row.exceeded,
     }
     if not is_transfer:
-        values |= {"kind": row.kind.value, "amount": None}
+        values |= {"kind": row.kind.value, "amount": row.amount if row.kind in PAYMENT_KINDS else None}
+        if row.kind in HOLD_KINDS:
+            values |= _hold_values(row)
         if not row.target:
             values |= {"account": row.source or None, "from": None, "to": None}
         values.update(_settings(row))
     return values
 
 
+def _hold_values(row: Transfer) -> Row:
+    return {
+        "tx_id": row.tx_id or None,  # an expiry has none
+        "hold": row.hold or None,
+        "held": row.held,
+        "released": row.released or None,
+        "rest": row.rest or None,
+        "keep_open": row.keep_open or None,
+        "expires_at": row.expires_ns if row.held else None,
+    }
+
+
 def _settings(row: Transfer) -> Iterator[tuple[str, Value]]:
     for column in SETTINGS:
         value = row.settings.get(column.key)
-        if value is not None and value is not False:
+        if isinstance(value, date):
+            yield column.key, value.isoformat()
+        elif value is not None and value is not False:
             yield column.key, tuple(value.items()) if column.kind is USER_LABELS else value

@@ -6,15 +6,17 @@ Each function returns the value, or raises ValueError with a sentence that says 
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import date
+from datetime import date, timedelta
 from itertools import chain, product
 from typing import Final
 from unicodedata import normalize
 
-from bankctl.money import parse_amount, parse_signed
+from bankd.client.core.arguments import last_day
 from bankd.commandline.output import suggestion
+from bankd.money_text import parse_amount, parse_signed
 from bankd.types import (
     CURRENCY_BYTES_MAX,
+    EXPIRES_IN_MS_MAX,
     EXPONENT_MAX,
     LINEARIZABLE,
     AtLeast,
@@ -29,6 +31,8 @@ from bankd.units import SECONDS_PER_UNIT, parse_quantity
 RUN_BYTES_MAX: Final = 60  # an id of 128 bytes also holds "batch", 32 digits and a number
 INDEX_MAX: Final = 2**64 - 1  # a log index is a u64 on the wire
 NO_BOUND: Final = "none"  # as a floor or a ceiling
+NO_EXPIRY: Final = "never"
+DAY_S: Final = 86_400
 KINDS: Final = (*(kind.value for kind in LegKind), "all")
 
 _COUNT = re.compile(r"[0-9]{1,20}", re.ASCII)
@@ -53,6 +57,22 @@ def parse_duration(text: str) -> float:
     return seconds
 
 
+def parse_lifetime(text: str) -> timedelta | str:
+    """How long a hold lasts, in whole milliseconds, or NO_EXPIRY."""
+    if text == NO_EXPIRY:
+        return text
+    units = {**SECONDS_PER_UNIT, "d": DAY_S}
+    seconds = parse_quantity(text, units)
+    milliseconds = round((seconds or 0) * 1000)
+    if not milliseconds:
+        wanted = f"a number with one unit ({', '.join(units)})" if seconds is None else "a duration of 1 ms or more"
+        raise ValueError(f"{text!r} is not {wanted}: write it as 15m, 72h, 7d or {NO_EXPIRY}")
+    if milliseconds > EXPIRES_IN_MS_MAX:
+        days_max = EXPIRES_IN_MS_MAX // 1000 // DAY_S
+        raise ValueError(f"{text} is too long: a hold expires within {days_max:,} days, or {NO_EXPIRY}")
+    return timedelta(milliseconds=milliseconds)
+
+
 def parse_count(text: str) -> int:
     """A whole number of 1 or more."""
     count = int(text) if _COUNT.fullmatch(text) else 0
@@ -74,6 +94,14 @@ def parse_run(text: str) -> str:
     if not re.fullmatch(r"[\w.-]+", name) or len(name.encode()) > RUN_BYTES_MAX:
         raise ValueError(f"{text!r} is not a name for a run: use letters and digits, as in february-2026")
     return name
+
+
+def parse_id_prefix(text: str) -> str:
+    if not text:
+        return text
+    from bankd.client.core.ids import check_id_prefix  # Commands without a client start faster without it.
+
+    return check_id_prefix(text)
 
 
 def parse_context(text: str) -> str:
@@ -143,6 +171,13 @@ def parse_day(text: str) -> date:
         with suppress(ValueError):
             return date.fromisoformat(text)
     raise ValueError(f"{text!r} is not a day: write it as 2026-11-30")
+
+
+def parse_last_day(text: str) -> date:
+    """A day, or the last one of a month."""
+    with suppress(ValueError):
+        return parse_day(last_day(text))
+    raise ValueError(f"{text!r} is neither a month nor a day: write it as 2026-11 or 2026-11-30")
 
 
 def parse_label(text: str) -> tuple[str, str]:

@@ -27,7 +27,7 @@ from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.layout import tidy, words
 from bankctl.batch.payment import BatchInvalid, Fault
 from bankctl.batch.reader import read_content, to_labels, to_text
-from bankctl.batch.reading import Reading
+from bankctl.batch.reading import WITH_DECIMALS, Reading
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
@@ -93,6 +93,7 @@ class NewAccount:
     has_balance: bool  # the row says what it is
     former: str = ""  # the account of the former reading (`reading`), if that is another one
     settings: Settings = DEFAULTS
+    id_prefix: str = ""
 
     @property
     def is_plain(self) -> bool:
@@ -111,7 +112,7 @@ class NewAccount:
     @property
     def request_id(self) -> str:
         row = f"{self.account}\0{self.initial_balance}{self.settings.id_values}"
-        return f"import-{sha256(row.encode()).hexdigest()[:HASH_DIGITS]}"
+        return f"{self.id_prefix}import-{sha256(row.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
 def read_accounts(
@@ -128,14 +129,15 @@ def read_accounts(
     Raises:
       BatchInvalid: with every fault that was found.
     """
-    read = partial(_read_text, file_format == "csv", ignored, decimal_mark, cache(currencies))
+    read = partial(_read_text, file_format, ignored, decimal_mark, cache(currencies))
     return read_content(content, code_page, read, lambda row: (row.account + row.settings.labels).isascii())
 
 
 def _read_text(
-    is_csv: bool, ignored: Collection[str], mark: str, currencies: Currencies, text: str
+    file_format: str, ignored: Collection[str], mark: str, currencies: Currencies, text: str
 ) -> list[NewAccount]:
-    reading = Reading(is_csv, is_exact=is_written_by_bankctl(text, is_csv=is_csv))
+    is_csv, has_decimals = file_format == "csv", file_format in WITH_DECIMALS
+    reading = Reading(is_csv, is_exact=is_written_by_bankctl(text, is_csv=is_csv), has_decimals=has_decimals)
     records = partial(account_records, text, reading, ignored)
 
     def amount_cells() -> Iterator[str]:
@@ -230,7 +232,9 @@ class _RowReader:
         try:
             if cell is None:
                 return 0
-            return self._amount(cell, currency, is_bound) if self._reading.is_csv else _json_amount(cell, is_bound)
+            if self._reading.has_decimals:
+                return self._amount(str(cell), currency, is_bound)
+            return _json_amount(cell, is_bound)
         except ValueError as error:
             raise ValueError(f"{column}: {error}{f' (for no {column}, write none)' if is_bound else ''}") from None
 

@@ -17,6 +17,7 @@ from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Layout
 from bankctl.batch.payment import RECORDED
 from bankctl.batch.reading import Reading
+from bankd.core.velocity import NO_LIMITS
 from bankd.types import LegKind, TransferStatus
 
 SETTINGS: Final = ("floor", "ceiling", "state", "labels")
@@ -29,12 +30,28 @@ ACCOUNTS: Final = Layout(
 )
 LISTED: Final = "created_index"
 LISTING: Final = attrs.evolve(
-    ACCOUNTS, columns=(*ACCOUNTS.columns, "exponent", "balance", "available", "created_at", LISTED, "updated_index")
+    ACCOUNTS,
+    columns=(
+        *ACCOUNTS.columns,
+        "exponent",
+        "balance",
+        "available",
+        "created_at",
+        LISTED,
+        "updated_index",
+        "held",
+        "incoming",
+        "velocity",
+    ),
 )
 OPENED: Final = "account opened"  # in the column `change` of an export
 OTHER_BALANCES: Final = (
     "balance: accounts get their initial_balance, and this one has another balance now "
     "(add --ignore balance, and then pay the export of the bank with bankctl batch)"
+)
+HAS_LIMITS: Final = (
+    "velocity: an import sets no velocity limits "
+    "(add --ignore velocity, and then set them with bankctl account update --velocity)"
 )
 
 _JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
@@ -66,6 +83,8 @@ def account_records(text: str, reading: Reading, ignored: Collection[str]) -> Re
             if not has_told and "balance" in record and record["balance"] != record.get("initial_balance"):
                 has_told = True
                 yield line, ValueError(OTHER_BALANCES)
+            if record.pop("velocity", NO_LIMITS) not in (NO_LIMITS, []):
+                yield line, ValueError(HAS_LIMITS)
         yield line, record
 
 
@@ -111,7 +130,7 @@ def _exported(changes: Records, reading: Reading) -> Records:
 
 def _apply_settings(account: Record, change: Record, reading: Reading) -> None:
     """Raises ValueError: the labels of the change cannot be read."""
-    account |= {name: change[name] for name in ("floor", "ceiling", "state") if name in change}
+    account |= {name: change[name] for name in ("floor", "ceiling", "state", "velocity") if name in change}
     if cell := change.get("account_labels"):
         labels = read_labels(account.get("labels", {}), is_exact=True)
         labels |= read_labels(reading.value(cell) if isinstance(cell, str) else cell, is_exact=True)

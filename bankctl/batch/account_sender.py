@@ -2,7 +2,7 @@
 
 | the row has | what is sent |
 |---|---|
-| the default currency and settings | `CreateAccount`, which every cluster knows |
+| the default currency and settings | `CreateAccount`, which every cluster knows; many share a log entry |
 | others, and no opening balance | a transaction that opens the account; a whole chunk goes in one request |
 | settings and an opening balance | `CreateAccount`, because no leg has an opening balance, and then an update |
 
@@ -11,7 +11,6 @@ row has opened, and that has had no update since. So no import changes the setti
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -19,15 +18,16 @@ import attrs
 from bankctl.batch.account_file import NewAccount
 from bankctl.batch.sender import CHUNK_S
 from bankctl.batch.tally import CHUNK_ROWS, CONTINUES_AFTER, IN_DOUBT, NOT_SENT
-from bankctl.command_context import LOOK_UP_S, CommandContext
-from bankctl.errors import OutOfTime, exit_code
-from bankctl.load_generator import for_each, run_tasks
+from bankctl.command_context import CommandContext
+from bankctl.errors import exit_code
 from bankctl.lookups import Lookups
-from bankd.client import Account, AccountRequest, BankClient, DryRunResult, Leg, Transaction, TransactionRequest, legs
-from bankd.errors import AccountExists, AccountNotFound, BankError, OutcomeUnknown, Unavailable
+from bankd.client import Account, AccountRequest, DryRunResult, Leg, Transaction, TransactionRequest, legs
+from bankd.errors import AccountExists, BankError, OutcomeUnknown, Unavailable
 from bankd.types import BALANCE_MAX, AccountId, AtLeast, LogIndex
 
 Outcome = Account | Transaction | BankError
+
+CREATED_TOGETHER: Final = 250  # a client has them all in progress at once, so they share one timeout
 
 _NOT_SENT: Final = Unavailable(NOT_SENT)
 
@@ -57,8 +57,10 @@ def transaction_of(row: NewAccount) -> TransactionRequest:
 
 def send(context: CommandContext, openings: Sequence[Opening]) -> None:
     """Send the writes of a chunk, and note each outcome. Raises OutOfTime."""
-    created = [one for one in openings if not one.row.is_leg]
-    if created and not run_tasks(lambda: _create_side_by_side(context, created)):
+    if not _find_formers(context, openings):
+        return
+    created = [one for one in openings if not one.row.is_leg and one.outcome is _NOT_SENT]
+    if not _create(context, created, [one.row for one in created]):
         return
     if due := [one for one in openings if one.row.is_leg or one.update is not None]:
         requests, timeout_s = [transaction_of(one.row) for one in due], context.left_s() or CHUNK_S
@@ -77,46 +79,46 @@ def _note(openings: Sequence[Opening], results: Sequence[object]) -> None:
             one.update = outcome
 
 
-async def _create_side_by_side(context: CommandContext, openings: Sequence[Opening]) -> bool:
-    """Return whether all were answered. After a failure no further row begins: each would wait as long again."""
-    has_failed = False
+def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence[NewAccount]) -> bool:
+    """Send `CreateAccount` for each row, and note its outcome in the opening at the same place.
 
-    async def create_one(opening: Opening) -> None:
-        nonlocal has_failed
-        if has_failed:
-            return
-        try:
-            timeout_s = context.left_s() or LOOK_UP_S
-            opening.outcome = OutcomeUnknown(IN_DOUBT)
-            opening.opened(await _create(bank, opening.row, timeout_s))
-        except OutOfTime:
-            has_failed = True
-        except BankError as error:
-            opening.outcome = error
-            has_failed |= exit_code(error) not in CONTINUES_AFTER
-
-    async with context.make_client(BankClient) as bank:
-        await for_each(openings, create_one)
-    return not has_failed
-
-
-async def _create(bank: BankClient, row: NewAccount, timeout_s: float) -> Account:
-    """Open the account, unless this row opened one before under its former name: its money would exist twice.
-
-    Raises BankError.
+    Return whether all were answered. After a failure no further rows begin: they would wait as long again.
     """
+    for start in range(0, len(rows), CREATED_TOGETHER):
+        timeout_s, part = context.left_s() or CHUNK_S, openings[start : start + CREATED_TOGETHER]
+        in_doubt = OutcomeUnknown(IN_DOUBT)
+        for opening in part:
+            opening.outcome = in_doubt
+        requests = map(_request_of, rows[start : start + CREATED_TOGETHER])
+        outcomes = context.bank.create_accounts(requests, timeout_s=timeout_s)
+        for opening, outcome in zip(part, outcomes, strict=True):
+            opening.opened(outcome)
+        if any(isinstance(one, BankError) and exit_code(one) not in CONTINUES_AFTER for one in outcomes):
+            return False
+    return True
 
-    async def create(row: NewAccount) -> Account:
-        return await bank.create_account(
-            row.account, initial_balance=row.initial_balance, request_id=row.request_id, timeout_s=timeout_s
-        )
 
-    if row.former:
-        with suppress(AccountNotFound, AccountExists):
-            # The account exists, so the request opens nothing. Its answer shows whether it was this request that did.
-            if (await bank.get_account(row.former, timeout_s=timeout_s)).initial_balance == row.initial_balance:
-                return await create(attrs.evolve(row, account=row.former))
-    return await create(row)
+def _find_formers(context: CommandContext, openings: Sequence[Opening]) -> bool:
+    """Note which rows have opened their accounts under their former names: the money must not exist twice.
+
+    Return whether all questions were answered.
+    """
+    renamed = {one.row.former: one for one in openings if one.row.former}
+    try:
+        existing = Lookups(context).settings(renamed)
+    except BankError as error:
+        for opening in renamed.values():
+            opening.outcome = error
+        return False
+    # These accounts exist, so the requests open nothing. Each answer shows whether it was this request that did.
+    asked = [
+        renamed[one.account] for one in existing if one.initial_balance == renamed[one.account].row.initial_balance
+    ]
+    is_answered = _create(context, asked, [attrs.evolve(one.row, account=one.row.former) for one in asked])
+    for opening in asked:
+        if isinstance(opening.outcome, AccountExists):
+            opening.outcome = _NOT_SENT
+    return is_answered
 
 
 @attrs.define

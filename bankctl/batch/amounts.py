@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.layout import tidy
-from bankctl.money import SHOWN_CHARS_MAX, parse_money
+from bankd.money_text import SHOWN_CHARS_MAX, parse_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 from bankd.units import format_money
 

@@ -6,6 +6,9 @@ continue, and a file that was sent before moves nothing. Two equal rows of one f
 payments. The ids belong to the file as a whole: with one row changed, all are new. Otherwise an ordinary payment of
 another day, in another file, would be taken for this one. `run` names a run that pays on purpose what was paid before.
 
+An id prefix stands before all that. A file that was begun without one keeps its ids, so a caller who gets a prefix
+pays nothing twice. The ids under another prefix cannot be guessed, so with it the file is a new batch.
+
 What the digits cover is a stored format:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
@@ -29,9 +32,10 @@ from bankctl.batch.transactions import groups_of
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer
 from bankd.core.labels import pack_labels
-from bankd.types import DEFAULT_CURRENCY
+from bankd.types import DEFAULT_CURRENCY, ID_BYTES_MAX, LEGS_MAX
 
 HASH_DIGITS: Final = 32  # 128 bits: no two files meet
+NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")  # of the prefix and the run
 TEXTS: Final = ("memo", "reference", "reverses")
 HASHED: Final = (*TEXTS, "transaction")
 PLURALS: Final = {"reverses": "reversals", "value_date": "value dates", "labels": "labels"}
@@ -41,6 +45,18 @@ PAY_AGAIN: Final = "to pay it again, name a new run with --run NAME"
 class Records(Protocol):
     def transfers(self, tx_ids: Collection[str]) -> Mapping[str, Transfer]:
         """Those on record, by id. Raises BankError: then nothing is sent."""
+
+
+@attrs.frozen
+class EitherPrefix:
+    """Finds a computed id whether it was recorded with the id prefix or without. Its keys have no prefix."""
+
+    _ledger: Records
+    _id_prefix: str
+
+    def transfers(self, tx_ids: Collection[str]) -> Mapping[str, Transfer]:
+        found = self._ledger.transfers({*tx_ids, *(self._id_prefix + tx_id for tx_id in tx_ids)})
+        return {one: first for one in tx_ids if (first := found.get(self._id_prefix + one, found.get(one)))}
 
 
 class Ids:
@@ -84,6 +100,9 @@ class Ids:
                 details[place] = shared
         order = sorted(range(len(lines)), key=details.__getitem__) if any(details) else range(len(lines))
         return sorted(order, key=lines.__getitem__)
+
+    def begin_with(self, id_prefix: str) -> None:
+        self._prefix = id_prefix + self._prefix
 
     def __getitem__(self, place: int) -> str:
         return f"{self._prefix}-{self._numbers[place]}"
@@ -131,13 +150,22 @@ def former_payments(payments: Sequence[Payment]) -> list[Payment]:
     return [former(row, row.former) if row.former else row for row in payments]
 
 
-def choose_ids(payments: Sequence[Payment], run: str | None, ledger: Records) -> Ids:
+def choose_ids(payments: Sequence[Payment], run: str | None, ledger: Records, id_prefix: str = "") -> Ids:
     """Return the ids of a file. If it was sent before, in any spelling, these are the ids that it had then.
 
     Raises:
       BatchInvalid: it was sent before without some of its columns, or with other labels.
       BankError: the ledger could not be asked.
     """
+    either = EitherPrefix(ledger, id_prefix)
+    ids = unprefixed_ids(payments, run, either)
+    recorded = either.transfers(ids.of_first()) if id_prefix and first_without_id(payments) is not None else {}
+    if all(first.tx_id != tx_id for tx_id, first in recorded.items()):
+        ids.begin_with(id_prefix)
+    return ids
+
+
+def unprefixed_ids(payments: Sequence[Payment], run: str | None, ledger: Records) -> Ids:
     former = former_payments(payments)
     if first_without_id(payments) is None:
         return Ids(former, run)

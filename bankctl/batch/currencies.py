@@ -28,7 +28,7 @@ class Currencies(Protocol):
         """That of each account that exists."""
 
 
-def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, is_csv: bool) -> None:
+def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, has_decimals: bool) -> None:
     """Set the currency and the amount of each payment. Copies would double the memory that a large file takes.
 
     Raises:
@@ -42,7 +42,7 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     for row in payments:
         try:
             currency = currency_of(row, accounts(row), known, by_code) if len(currencies) > 1 else currencies[0]
-            row.amount, row.currency = amount_in(row, currency, is_csv=is_csv), currency
+            row.amount, row.currency = amount_in(row, currency, has_decimals=has_decimals), currency
         except ValueError as error:
             faults.append(Fault(row.line, str(error)))
     if faults:
@@ -65,7 +65,7 @@ def currency_of(
     return currency
 
 
-def amount_in(row: Payment, currency: Currency, *, is_csv: bool) -> int:
+def amount_in(row: Payment, currency: Currency, *, has_decimals: bool) -> int:
     """Raises ValueError: the row names another currency, or its amount does not fit this one."""
     if row.named_currency not in ("", currency.code):
         advice = (
@@ -80,7 +80,7 @@ def amount_in(row: Payment, currency: Currency, *, is_csv: bool) -> int:
     has_usual_decimals = currency.exponent == DEFAULT_CURRENCY.exponent
     if row.doubt and not has_usual_decimals:
         raise ValueError(row.doubt)
-    if not row.written and (has_usual_decimals or not is_csv):
+    if not row.written and (has_usual_decimals or not has_decimals):
         return row.amount
     try:
         return (row.written or Written.of_default(row.amount)).minor_units(currency)

@@ -64,7 +64,12 @@ def find_accounts(payments: Sequence[Payment], ledger: Ledger) -> Accounts:
 
 
 def requests_for(
-    payments: Sequence[Payment], accounts: Accounts, content: bytes, run: str | None, ledger: Ledger
+    payments: Sequence[Payment],
+    accounts: Accounts,
+    content: bytes,
+    run: str | None,
+    ledger: Ledger,
+    id_prefix: str = "",
 ) -> list[TransferRequest]:
     """One request for each payment, in order. A leg has the id of its transaction.
 
@@ -72,7 +77,7 @@ def requests_for(
       BatchInvalid: the file was sent before in another form.
       BankError: the ledger could not be asked.
     """
-    own_ids = choose_ids(payments, run, ledger)
+    own_ids = choose_ids(payments, run, ledger, id_prefix)
     old_prefix = None if run else prefix_on_record(payments, content, ledger)
     originals = former_originals(payments, ledger)
     requests: list[TransferRequest] = []

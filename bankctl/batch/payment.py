@@ -25,7 +25,14 @@ PAYMENTS: Final = Layout(COLUMNS, REQUIRED, "amount", "a payment")
 # What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
 RECORDED: Final = Layout(
-    (*COLUMNS, *RECORD_ONLY, "reason", "account", *(one.name for one in OF_LEGS if one.name not in DETAILS)),
+    (
+        *COLUMNS,
+        *RECORD_ONLY,
+        "reason",
+        "account",
+        "expires_at",
+        *(one.name for one in OF_LEGS if one.name not in DETAILS),
+    ),
     REQUIRED,
     "amount",
     "a change",
@@ -85,6 +92,7 @@ class Payment:
     named_exponent: int | None = None
     doubt: str = ""  # a fault, unless the currency has two decimals
     currency: Currency = DEFAULT_CURRENCY
+    is_capture: bool = False  # it was recorded as one
     former: "Payment | None" = None  # the same row in the former reading (`reading`)
 
     @property

@@ -11,7 +11,7 @@ from typing import Final, Protocol
 import attrs
 
 from bankctl.batch import tally
-from bankctl.batch.computed_ids import Ids, first_without_id, former_payments
+from bankctl.batch.computed_ids import EitherPrefix, Ids, first_without_id, former_payments
 from bankctl.batch.currencies import Currencies, set_currencies
 from bankctl.batch.ids import Ledger, find_accounts, request_of, requests_for, written_values
 from bankctl.batch.payment import BatchInvalid, Payment
@@ -127,7 +127,9 @@ class Plan:
             yield chunk
 
 
-def make_plan(payments: Sequence[Payment], content: bytes, run: str | None, bank: Bank, *, is_csv: bool) -> Plan:
+def make_plan(
+    payments: Sequence[Payment], content: bytes, run: str | None, bank: Bank, *, has_decimals: bool, id_prefix: str
+) -> Plan:
     """Return what the file sends. `content` is its bytes.
 
     Raises:
@@ -136,19 +138,21 @@ def make_plan(payments: Sequence[Payment], content: bytes, run: str | None, bank
     """
     accounts = find_accounts(payments, bank)
     try:
-        set_currencies(payments, accounts, bank, is_csv=is_csv)
+        set_currencies(payments, accounts, bank, has_decimals=has_decimals)
     except BatchInvalid as error:
         # An older bankctl knows no currencies, and has paid the other rows of such a file.
         with suppress(BankError):
-            if first_without_id(payments) is not None and bank.transfers(own_ids(payments, run).of_first()):
+            records = EitherPrefix(bank, id_prefix)
+            if first_without_id(payments) is not None and records.transfers(own_ids(payments, run).of_first()):
                 error.warning = SENT_BEFORE
         raise
-    return Plan(payments, requests_for(payments, accounts, content, run, bank))
+    return Plan(payments, requests_for(payments, accounts, content, run, bank, id_prefix))
 
 
-def unchecked_plan(payments: Sequence[Payment], run: str | None) -> Plan:
+def unchecked_plan(payments: Sequence[Payment], run: str | None, id_prefix: str) -> Plan:
     """Return a plan that is only good to list the rows, because the ledger could not be asked."""
     ids = own_ids(payments, run)
+    ids.begin_with(id_prefix)
     requests = [
         request_of(row, (row.source, row.target), row.tx_id or ids[place], row.optional)
         for place, row in enumerate(payments)

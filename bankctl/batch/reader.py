@@ -14,7 +14,7 @@ Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes abo
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 import attrs
@@ -38,14 +38,14 @@ from bankctl.batch.payment import (
 )
 from bankctl.batch.payment import BatchInvalid as BatchInvalid
 from bankctl.batch.payment import Fault as Fault
-from bankctl.batch.reading import Reading
+from bankctl.batch.reading import WITH_DECIMALS, Reading
 from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of
 from bankctl.batch.transactions import number_legs
-from bankctl.money import parse_amount
 from bankd.client.core.transfers import columns_of
 from bankd.core.columns import NO_VALUES, Column, Kind
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import ids_well_formed, rows_well_formed
+from bankd.money_text import parse_amount
 from bankd.textfile import MARKS, NotText, decode
 from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
@@ -127,9 +127,10 @@ def read_text(text: str, file_format: str, ignored: Collection[str], decimal_mar
     if needed := next((name for name in ignored if name in deciding), None):
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
-    layout, reading = RECORDED if is_recorded else PAYMENTS, Reading(is_csv, is_exact=is_recorded)
+    layout = RECORDED if is_recorded else PAYMENTS
+    reading = Reading(is_csv, is_exact=is_recorded, has_decimals=file_format in WITH_DECIMALS)
     former = reading.former(text)
-    amounts = Amounts(lambda: amount_cells(text, layout, ignored), stated=decimal_mark, is_exact=is_recorded)
+    amounts = Amounts(lambda: amount_cells(records(text, layout, ignored)), stated=decimal_mark, is_exact=is_recorded)
     skipped = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
@@ -176,8 +177,8 @@ def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
         yield from twofold.values()
 
 
-def amount_cells(text: str, layout: Layout, ignored: Collection[str]) -> Iterator[str]:
-    return (str(cells[2]) for _, cells in csv_records(text, layout, ignored) if not isinstance(cells, ValueError))
+def amount_cells(records: Iterable[tuple[int, Cells | ValueError]]) -> Iterator[str]:
+    return (str(cells[2]) for _, cells in records if not isinstance(cells, ValueError))
 
 
 def is_ascii(payment: Payment) -> bool:
@@ -200,7 +201,7 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
         for column, cell in zip(AS_WRITTEN, cells[4:_FIRST_DETAIL], strict=True)
         if cell not in (None, "") and (value := to_value(column, cell, reading))
     } or NO_VALUES
-    amount, written = csv_amount(cells[2], amounts) if reading.is_csv else (json_amount(cells[2]), None)
+    amount, written = csv_amount(cells[2], amounts) if reading.has_decimals else (json_amount(cells[2]), None)
     id_amount = hundredths(written.units, written.decimals) if written else amount
     details = to_details(cells[_FIRST_DETAIL:], reading)
     return Payment(
@@ -280,7 +281,7 @@ def to_text(column: str, cell: object) -> str:
 
 def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
     """Return the minor units as if the currency were the default one, and what the real currency must know besides."""
-    assert isinstance(cell, str), "CSV cells are text"
+    cell = "" if cell is None else to_text("amount", cell)
     try:
         if not amounts.stated and _ORDINARY_AMOUNT.fullmatch(cell):
             return parse_amount(cell), None

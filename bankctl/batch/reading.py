@@ -7,11 +7,16 @@ Each reading has a former one: that of the first builds of 0.2.0, which kept the
 accounts of every file. What they sent is on record in that form, and must not take effect again.
 """
 
+from typing import Final
+
 import attrs
 
 from bankctl.batch.layout import tidy
 from bankctl.printing.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 from bankd.core.ledger.validation import SYSTEM_PREFIX
+
+DECIMAL_JSON: Final = "decimal-jsonl"  # a format: JSON lines whose amounts are as in CSV, made from a Parquet file
+WITH_DECIMALS: Final = ("csv", DECIMAL_JSON)  # the other formats have minor units
 
 
 @attrs.frozen
@@ -19,6 +24,7 @@ class Reading:
     is_csv: bool
     is_exact: bool  # bankctl wrote the file
     is_former: bool = False
+    has_decimals: bool = attrs.Factory(lambda own: own.is_csv, takes_self=True)  # otherwise amounts are minor units
 
     def former(self, text: str) -> "Reading | None":
         """Return the former reading of a file with this text, or None if it certainly gives the same."""

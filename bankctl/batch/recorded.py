@@ -1,6 +1,7 @@
 """Find the payments in a file that `bankctl export`, `watch` or `history` wrote. This module does no I/O.
 
-The payments are the transfers that moved money. They keep their ids. Rows of other kinds are never paid.
+The payments are the transfers and captures that moved money. They keep their ids, so the bank that recorded them pays
+none again. A capture is sent as a transfer. Rows of other kinds are never paid, so no hold is placed.
 
 The legs of a transaction are paid as that transaction, and only if the file has a row for each of its legs. The history
 of one account, or an export that was cut short, may have only some.
@@ -15,12 +16,12 @@ import attrs
 from bankctl.batch.csv_file import column_names
 from bankctl.batch.layout import Cells
 from bankctl.batch.payment import RECORD_ONLY, RECORDED, Fault, Payment
-from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, LegKind, TransferStatus
+from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
 
 RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
 WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
-PAYING: Final = ("", "transfer", "reversal")  # in the columns `change` and `kind`
-NOT_PAYING: Final = ("account opened", *(kind.value for kind in LegKind if kind is not LegKind.TRANSFER))
+PAYING: Final = ("", "reversal", *PAYMENT_KINDS)  # in the columns `change` and `kind`
+NOT_PAYING: Final = ("account opened", *(kind.value for kind in LegKind if kind not in PAYMENT_KINDS))
 
 _JSON_RECORD: Final = re.compile(
     r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
@@ -70,6 +71,8 @@ def as_recorded(payment: Payment, record: Record, *, keeps_transactions: bool) -
     """Return the payment with its currency's exponent, and its place in its transaction. Raises ValueError."""
     if "exponent" in record:
         payment = attrs.evolve(payment, named_exponent=to_count(record, "exponent", EXPONENT_MAX))
+    if LegKind.CAPTURE in (record.get("change"), record.get("kind")):
+        payment = attrs.evolve(payment, is_capture=True)
     if not keeps_transactions or record.keys().isdisjoint(("transaction", "leg", "legs")):
         return payment
     legs, match = to_count(record, "legs", LEGS_MAX), _LEG_ID.fullmatch(payment.tx_id)
@@ -100,6 +103,16 @@ def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fa
                 f"transaction: the file lacks leg {absent} of the {first.legs} legs of {tx_id!r} "
                 "(export all accounts; to pay these legs one by one, add --ignore transaction)",
             )
+
+
+def capture_warning(payments: Sequence[Payment]) -> str | None:
+    first = next((row for row in payments if row.is_capture), None) if payments and payments[0].is_recorded else None
+    if first is None:
+        return None
+    return (
+        f"captures, such as {first.row_id} in line {first.line}, are sent as transfers with the same ids, and no "
+        "hold is placed (the bank that recorded them reports id conflicts, and pays nothing)"
+    )
 
 
 def split_warning(payments: Sequence[Payment]) -> str | None:

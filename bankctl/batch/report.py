@@ -11,9 +11,10 @@ import attrs
 
 from bankctl.batch.plan import Step
 from bankctl.batch.tally import error_words
-from bankctl.outcomes import STATUS, WORDS, cause, optional_columns, refused_words, row_of
+from bankctl.causes import cause
+from bankctl.outcomes import STATUS, WORDS, optional_columns, refused_words, row_of
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, currency_values, money_in
-from bankctl.rows import leg_columns
+from bankctl.rows import EXCEEDED, leg_columns
 from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.errors import BankError
@@ -42,6 +43,7 @@ LATER_COLUMNS: Final = (
     *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
     Column("group", TEXT, rare=True),  # the value in the file's column `transaction`
     Column("cause_row", INT, rare=True),  # of a refused transaction: the row that has the cause
+    EXCEEDED,
 )
 COLUMNS: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
 

@@ -8,6 +8,7 @@ clock, and a payment that the client repeats because an answer was lost does not
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Final
 
 import attrs
@@ -15,11 +16,12 @@ import attrs
 from bankctl.batch.plan import Plan, Step
 from bankctl.batch.report import Result, Sums, rows_of, unanswered, word_of
 from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
+from bankctl.causes import find_missing
 from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
-from bankctl.outcomes import find_missing
 from bankctl.printing.columns import Row
 from bankd.client import Transfer
+from bankd.core.columns import OPTIONAL
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
@@ -28,6 +30,11 @@ CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say:
 TOO_OLD: Final = ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
 
 _UNKNOWN: Final = TransferStatus.UNKNOWN
+# The argument of `transfer_columns` for each field of a request.
+_PLURALS: Final = {name: f"{name}s" for name in ("source", "target", "amount", "tx_id")} | {
+    column.name: column.plural for column in OPTIONAL
+}
+_ARGUMENTS: Final = attrgetter(*_PLURALS)
 
 
 @attrs.frozen
@@ -88,7 +95,9 @@ class Sending:
         self._tally.sending(len(steps))
         if self._prepared.plan.needs_transactions:
             return bank.submit_many([one.transaction() for one in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
-        return bank.transfer_many([one.transfer() for one in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
+        rows = [_ARGUMENTS(one.transfer()) for one in steps]
+        columns = dict(zip(_PLURALS.values(), zip(*rows, strict=True), strict=True))
+        return bank.transfer_columns(**columns, batch_size=CHUNK_ROWS, timeout_s=timeout_s).transfers()
 
     def _find_missing(self, done: Sequence[Result]) -> Mapping[str, tuple[str, ...]]:
         try:  # a node that knows transactions names the missing accounts itself

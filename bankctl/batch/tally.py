@@ -11,6 +11,7 @@ import attrs
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Reached, exit_code, failure_of
+from bankd.client.core.call_errors import NOT_SENT as NOT_SENT
 from bankd.errors import BankError, Code, Exit, Refusal
 
 T = TypeVar("T")
@@ -29,7 +30,6 @@ SEVERITY: Final = (  # from the best to the worst: what a file ends with is the 
 )
 CONTINUES_AFTER: Final = frozenset(SEVERITY[: SEVERITY.index(Exit.UNAVAILABLE)])  # what the ledger said, row by row
 
-NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)
 IN_DOUBT: Final = Refusal(
     Code.CANCELLED, "OUTCOME_UNKNOWN", "outcome unknown: interrupted before the answer", retryable=True
 )
@@ -97,6 +97,8 @@ class Tally:
         if self._worst is None or self._exit in CONTINUES_AFTER:
             printer.note(summary)
         elif printer.takes_notes:
+            if self._worst.metadata.keys() & {"read_prefix", "id_prefix"}:  # The rows show only the reason.
+                printer.note(failure_of(self._worst).sentence)
             printer.note(f"{summary} ({self._go_on})")
         else:
             failure = attrs.evolve(failure_of(self._worst), hint="")

@@ -7,14 +7,15 @@ its row. If the file has currencies or settings, the accounts that exist are com
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+import attrs
+
 from bankctl.batch.account_file import NewAccount, read_accounts
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS
 from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, transaction_of
 from bankctl.batch.payment import BatchInvalid
-from bankctl.batch.reader import ignored_options
+from bankctl.batch.source.loading import read_source, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
 from bankctl.command_context import LOOK_UP_S, CommandContext
-from bankctl.commands.batch import form_of, read_file, refuse_file
 from bankctl.commands.dry_run import AsOf, choose_index, head_of, warn_of
 from bankctl.errors import OutOfTime
 from bankctl.lookups import Lookups
@@ -54,20 +55,25 @@ def import_accounts(
     encoding: str | None,
     ignore: tuple[str, ...],
     decimal_mark: str | None,
+    units: str | None,
     dry_run: bool,
 ) -> Exit:
-    content, form, currencies = read_file(context, file), form_of(file, format), Lookups(context).currencies
+    source = read_source(context, file, format, ACCOUNTS, encoding, ignore, decimal_mark, units)
     try:
         accounts = read_accounts(
-            content, form, code_page=encoding, ignored=ignore, decimal_mark=decimal_mark or "", currencies=currencies
+            source.content,
+            source.form,
+            code_page=source.encoding,
+            ignored=ignore,
+            decimal_mark=source.mark,
+            currencies=Lookups(context).currencies,
         )
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
-    for sentence in ignored_options(content, form, ACCOUNTS, encoding, ignore):
-        context.printer.warn(sentence)
-    if decimal_mark and form != "csv":
-        context.printer.warn("--decimal-mark is ignored: amounts in JSON are minor units")
-    del content
+    source.warn_of_options(context, ACCOUNTS, ignore)
+    del source
+    if id_prefix := context.id_prefix:
+        accounts = [attrs.evolve(row, id_prefix=id_prefix) for row in accounts]
     tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else GO_ON)
     as_of = choose_index(context, LINEARIZABLE) if dry_run else None
     run = Import(context, accounts, tally, as_of)

@@ -1,18 +1,20 @@
-"""`account create`, `account show`, `account list`, `currency list`, `balance`."""
+"""`account create`, `account show`, `currency list`, `balance`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from itertools import chain
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext, Stopwatch
-from bankctl.commands.legs import read_balances
+from bankctl.causes import LOOK_S
+from bankctl.command_context import CommandContext, Stopwatch
+from bankctl.commands.legs import read_balances, read_limits
 from bankctl.currencies import Currencies
 from bankctl.errors import CommandFailed, usage
 from bankctl.lookups import Lookups
-from bankctl.outcomes import LOOK_S, money_of, named_values
+from bankctl.outcomes import named_values
+from bankctl.parsing.limits import LimitChanges
 from bankctl.periods import nanoseconds
 from bankctl.printing.columns import (
     BOUND,
@@ -32,21 +34,16 @@ from bankctl.printing.columns import (
     money_in,
     to_the_millisecond,
 )
+from bankctl.printing.limits import USES, use_text
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import needs_wide
-from bankd.client import Account, AccountsPage
+from bankctl.rows import money_of
+from bankd.client import Account, Balance, BalanceSum
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import BankError, Exit
 from bankd.types import NO_CEILING, AccountState, AtLeast, Linearizable, ReadMode
 
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo
-
-MIXED_MOMENTS: Final = (
-    "the balances are not of one moment, and may not add up to 0: the bank changed meanwhile, "
-    "and the node runs an older program (upgrade it, or list them while nothing is paid)"
-)
-LATER_SETTINGS: Final = "the settings of some accounts changed while they were listed, and are newer than the balances"
 
 FIRST_COLUMNS: Final = (
     Column("account", TEXT),
@@ -55,33 +52,39 @@ FIRST_COLUMNS: Final = (
     Column("created_at", TIME),
     Column("created_index", INT),
 )
+HOLDS: Final = (Column("held", MONEY, rare=True), Column("incoming", MONEY, aside=True, rare=True))  # if it has any
+AVAILABLE: Final = Column("available", MONEY, aside=True, rare=True)  # with holds, or with a floor that is not 0
 SETTINGS: Final = (  # only those that differ from the defaults have a value
     Column("floor", BOUND, rare=True),
-    Column("available", MONEY, aside=True, rare=True),  # the balance above a floor that is not 0
+    AVAILABLE,
     Column("ceiling", BOUND, aside=True, rare=True),
     Column("state", WORD, rare=True),
     Column("labels", USER_LABELS, aside=True, rare=True),
 )
-LATER_COLUMNS: Final = (*CURRENCY, *SETTINGS, Column("updated_index", INT, in_table=False, rare=True))
+LATER_COLUMNS: Final = (
+    *CURRENCY,
+    *SETTINGS,
+    Column("updated_index", INT, in_table=False, rare=True),
+    *HOLDS,
+    Column("velocity", USES, aside=True, rare=True),
+)
 LISTED: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
 SHOWN: Final = (*FIRST_COLUMNS, Column("index", INT), *LATER_COLUMNS)
-SUMS: Final = (
-    Column("currency", WORD, in_table=False),
-    Column("exponent", SMALL_INT, in_table=False),
-    Column("balance", MONEY),
-    Column("accounts", INT),
-    Column("index", INT),
-)
 CURRENCIES: Final = (Column("code", WORD), Column("exponent", SMALL_INT), Column("is_default", YES_NO, "DEFAULT"))
+MOMENT: Final = (
+    Column("after_index", INT, in_table=False),  # of a balance in the past: what counts ends with this index
+    Column("before", TIME, in_table=False),  # or right before this time
+)
 BALANCE: Final = (
     Column("account", TEXT),
     Column("balance", MONEY),
     Column("index", INT),
     Column("read", TEXT),
     Column("age_ms", INT),
-    Column("after_index", INT, in_table=False),  # of a balance in the past: what counts ends with this index
-    Column("before", TIME, in_table=False),  # or right before this time
+    *MOMENT,
     *CURRENCY,
+    *HOLDS,
+    AVAILABLE,
 )
 
 
@@ -94,16 +97,15 @@ def create(
     floor: str | None,
     ceiling: str | None,
     state: str | None,
+    velocity: LimitChanges | None,
     label: Mapping[str, str],
 ) -> Exit:
-    if initial and (currency or floor or ceiling or state or label):
+    if initial and (currency or floor or ceiling or state or velocity or label):
         hint = "leave out --initial, and transfer the money from an account with --floor none"
         raise usage("an account that is opened with a currency or settings begins with the balance 0", hint)
-    bounds, _ = read_balances(
-        {"floor": floor, "ceiling": ceiling},
-        lambda: Currencies(context).named(currency or ""),
-        command="account create",
-    )
+    find_currency = partial(Currencies(context).named, currency or "")
+    bounds, _ = read_balances({"floor": floor, "ceiling": ceiling}, find_currency, command="account create")
+    limits = read_limits(velocity, (), find_currency, command="account create") if velocity else []
     request_id = context.bank.make_tx_id()
     stopwatch = Stopwatch()
     ask = f"bankctl account show {account}"
@@ -118,6 +120,7 @@ def create(
             ceiling=bounds.get("ceiling"),
             state=state,
             labels=label,
+            velocity=limits or None,
         )
     when = f"index {made.index}   {stopwatch}"
     context.conclude(record_of(with_code(context, made), "opened", when))
@@ -141,102 +144,30 @@ def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
 
 
 def record_of(account: Account, *words: str) -> Record:
-    """Return an account as a result. As text, its settings are in a second line, unless all are the defaults."""
+    """Return an account as a result. As text, holds and settings have a second line, and each limit another."""
     row = row_of(account)
     first = "   ".join([f"{account.account}  {money_of(account, account.balance)}", *words])
-    settings = "   ".join(named_values(SETTINGS, row))
-    return Record(SHOWN, row, f"{first}\n  {settings}" if settings else first)
+    settings = "   ".join(named_values((*HOLDS, *SETTINGS), row))
+    limits = [f"velocity {use_text(use, row)}" for use in account.velocity]
+    return Record(SHOWN, row, "\n  ".join(filter(None, [first, settings, *limits])))
 
 
 @attrs.frozen
-class Selection:
-    """Which accounts are listed or added up."""
+class PastMoment:
+    """What --at-index or --at says: right after a log index, or right before a time in nanoseconds."""
 
-    prefix: str
-    labels: Mapping[str, str]
-    system: bool
+    after_index: int | None
+    before: int | None
 
+    @classmethod
+    def of_flags(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "PastMoment | None":
+        """Return None if neither flag is given. Raises CommandFailed (usage)."""
+        if at is not None and at_index is not None:
+            raise usage("--at and --at-index name two balances", "give one of them")
+        return None if at is None and at_index is None else cls(at_index, nanoseconds("--at", at, timezone))
 
-def list_all(
-    context: CommandContext,
-    *,
-    after: str,
-    limit: int | None,
-    prefix: str | None,
-    label: Mapping[str, str],
-    system: bool,
-    sum: bool,
-    wide: bool,
-    read: ReadMode,
-) -> Exit:
-    """List the accounts as they were when the first page was read."""
-    if not all(label.values()):
-        raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
-    selection = Selection(prefix or "", label, system)
-    if sum:
-        if after or limit:
-            raise usage("--sum adds up all accounts with the prefix and the labels", "leave out --after and --limit")
-        return add_up(context, selection, read)
-    found = pages(context, after, limit, selection, read)
-    first = next(found)
-    is_wide = wide or needs_wide(context, LISTED, map(row_of, first.accounts), more=first.more)
-    accounts = chain.from_iterable(page.accounts for page in chain([first], found))
-    context.printer.listing(Listing("accounts", LISTED, map(row_of, accounts), is_wide=is_wide))
-    return Exit.OK
-
-
-def pages(
-    context: CommandContext, after: str, limit: int | None, selection: Selection, read: ReadMode
-) -> Iterator[AccountsPage]:
-    left, index, is_one_moment, has_later_settings = limit, None, True, False
-    while left is None or left > 0:
-        rows = PAGE_ROWS if left is None else min(left, PAGE_ROWS)
-        try:
-            page = context.bank.list_accounts(
-                after=after,
-                limit=rows,
-                read=read,
-                timeout_s=context.left_s(),
-                at_index=index,
-                **attrs.asdict(selection),
-            )
-        except BankError as error:
-            if index is None or error.reason != "PROGRAM_TOO_OLD":
-                raise
-            context.printer.warn(MIXED_MOMENTS)
-            index, is_one_moment = None, False
-            continue
-        if index is not None and not has_later_settings and any(one.updated_index > index for one in page.accounts):
-            has_later_settings = True
-            context.printer.warn(LATER_SETTINGS)
-        yield page
-        if not page.next_after:
-            return
-        after, index = page.next_after, page.index if is_one_moment else None
-        left = None if left is None else left - len(page.accounts)
-
-
-def add_up(context: CommandContext, selection: Selection, read: ReadMode) -> Exit:
-    found = context.bank.sum_balances(read=read, timeout_s=context.left_s() or LOOK_UP_S, **attrs.asdict(selection))
-    rows: list[Row] = [
-        {
-            "currency": one.currency.code,
-            "exponent": one.currency.exponent,
-            "balance": one.balance,
-            "accounts": one.accounts,
-            "index": found.index,
-        }
-        for one in found.sums
-    ]
-
-    def line_of(row: Row) -> str:
-        accounts = f"{row['accounts']} {'account' if row['accounts'] == 1 else 'accounts'}"
-        return f"{money_in(int(str(row['balance'])), row)}   {accounts}   index {found.index}"
-
-    context.printer.listing(Listing("sums", SUMS, rows, line_of))
-    if not rows:
-        context.printer.note(f"no account matches at index {found.index}")
-    return Exit.OK
+    def __str__(self) -> str:
+        return f"after index {self.after_index}" if self.before is None else f"before {to_the_millisecond(self.before)}"
 
 
 def list_currencies(context: CommandContext, *, read: ReadMode) -> Exit:
@@ -254,13 +185,16 @@ def balance(
     at: "datetime | None",
     at_index: int | None,
     timezone: "tzinfo",
+    available: bool,
 ) -> Exit:
-    if at is not None and at_index is not None:
-        raise usage("--at and --at-index name two balances", "give one of them")
-    before_ns = nanoseconds("--at", at, timezone)
+    """Print one line. Scripts find the balance at the same place in it, whether or not the account has holds."""
+    if available and (at is not None or at_index is not None):
+        raise usage("--available works only for the present balance", "leave out --at and --at-index")
+    moment = PastMoment.of_flags(at, at_index, timezone)
+    before_ns = None if moment is None else moment.before
     bank = context.bank
     stopwatch = Stopwatch()
-    if at is None and at_index is None:
+    if moment is None:
         found = bank.get_balance(account, read=read, timeout_s=context.left_s())
     else:
         found = bank.get_balance_at(account, time=before_ns, index=at_index, read=read, timeout_s=context.left_s())
@@ -268,19 +202,21 @@ def balance(
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": name, "age_ms": age_ms}
     row = {**row, "after_index": at_index, "before": before_ns, **currency_values(found.currency, found.exponent)}
+    if holds := hold_values(found, always=available):
+        row = {**row, **holds, "available": found.available}
     how = name if age_ms is None else f"{name} ({how_old(age_ms)})"
-    index = f"index {found.index}"
-    if at_index is not None:
-        index = f"after index {at_index}, read at {index}"
-    elif before_ns is not None:
-        index = f"before {to_the_millisecond(before_ns)}, read at {index}"
+    index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
     text = f"{account}  {money_in(found.balance, row)}   {index}  {how}  {stopwatch}"
-    context.printer.record(Record(BALANCE, row, text))
+    context.printer.record(Record(BALANCE, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE), row)])))
     if before_ns is not None and found.provisional:
         context.printer.warn(
             f"{to_the_millisecond(before_ns)} is in the future: this is the balance now, and it may change"
         )
     return Exit.OK
+
+
+def hold_values(found: Account | Balance | BalanceSum, *, always: bool = False) -> Row:
+    return {"held": found.held, "incoming": found.incoming} if always or found.held or found.incoming else {}
 
 
 def row_of(account: Account) -> Row:
@@ -293,9 +229,11 @@ def row_of(account: Account) -> Row:
         "index": account.index,
         **currency_values(account.currency, account.exponent),
         "floor": account.floor or None,
-        "available": account.available if account.floor else None,
+        "available": account.available if account.floor or account.held or account.incoming else None,
         "ceiling": None if account.ceiling == NO_CEILING else account.ceiling,
-        "state": None if account.state is AccountState.OPEN else account.state.value,
-        "labels": tuple(account.labels.items()) or None,
+        "state": None if account.state in (AccountState.OPEN, None) else account.state.value,
+        "labels": tuple(account.labels.items()) if account.labels else None,
         "updated_index": account.updated_index or None,
+        **hold_values(account),
+        "velocity": account.velocity or None,
     }

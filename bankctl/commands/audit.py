@@ -2,7 +2,7 @@
 
 The index comes from a linearizable read, so the audit covers every write that was acknowledged before it began.
 The audit fails if a node does not answer, because its state is unknown. A balance below 0 is no fault: floors and
-forced transfers allow it.
+forced transfers allow it. `hold_audit` then checks the holds, as one node has them.
 
 A node that refuses the caller says nothing about the money. The command then ends with that refusal and no verdict,
 unless the other nodes have shown a fault.
@@ -14,15 +14,16 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import CommandContext
+from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.cluster import ask_nodes
+from bankctl.commands.hold_audit import Findings, audit_holds
 from bankctl.lookups import Lookups
 from bankctl.printing.columns import INT, LABELS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
 from bankd.client import BalanceSum
 from bankd.client.drivers.sync_driver import in_threads
 from bankd.cluster_view import ClusterView, NodeView, why_not_counted, why_unreachable
-from bankd.core.versions import TRANSACTIONS_SINCE
+from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.errors import BankError, Exit, NotAllowed
 from bankd.status import DigestReport
 from bankd.units import format_money
@@ -32,6 +33,11 @@ AUDIT: Final = (
     Column("cluster", TEXT),
     Column("index", INT),
     Column("sums", LABELS),  # of a bank with several currencies: minor units by code
+    # These have values if the bank uses holds, or with --ended-holds.
+    Column("open_holds", INT),
+    Column("ended_holds", INT),
+    Column("accounts", INT),
+    Column("hold_faults", INT),
 )
 NODES: Final = (
     Column("node", TEXT),
@@ -50,10 +56,10 @@ class Answer:
     cause: BankError | None = None
 
 
-def audit(context: CommandContext) -> Exit:
+def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
     view = ask_nodes(context)
     index, sums = sum_each_currency(context, view)
-    answers = in_threads(partial(ask, context, index, context.left_s()), view.nodes)
+    answers = in_threads(partial(ask, context, index, context.at_most_s(LOOK_UP_S)), view.nodes)
     right = common_digest(answers)
     rows = [row_of(answer, right) for answer in answers]
     wrong = [one for one in sums if one.balance]
@@ -62,19 +68,48 @@ def audit(context: CommandContext) -> Exit:
         for answer in answers:
             if isinstance(answer.cause, NotAllowed):
                 raise answer.cause
-    context.printer.listing(
-        Listing("nodes", NODES, rows, head=verdict(context, view.latest_status.cluster, index, rows, sums, passed))
-    )
+    holds = check_holds(context, view, ended_holds=ended_holds)
+    passed = passed and not (holds and holds.fault_count)
+    head = verdict(context, view.latest_status.cluster, index, rows, sums, passed)
+    context.printer.listing(Listing("nodes", NODES, rows, head=with_holds(head, holds) if holds else head))
+    for fault in holds.faults if holds else ():
+        context.printer.warn(fault)
     for one in wrong:
         context.printer.warn(f"{sum_in_words(one)} at index {index}, and must add up to 0")
     return Exit.OK if passed else Exit.UNHEALTHY
+
+
+def check_holds(context: CommandContext, view: ClusterView, *, ended_holds: bool) -> Findings | None:
+    """Return None if there is nothing to say about holds."""
+    if (view.cluster_version or 0) < HOLDS_SINCE:
+        return Findings(ended_holds=0) if ended_holds else None
+    found = audit_holds(context, reads_history=ended_holds)
+    uses_holds = view.latest_status.holds or found.open_holds
+    return found if uses_holds or found.fault_count or ended_holds else None
+
+
+def with_holds(head: Record, found: Findings) -> Record:
+    """Add what was checked of the holds."""
+    ended = "" if found.ended_holds is None else f" and {found.ended_holds} ended"
+    checked = f"{found.open_holds} open{ended} holds, and held and incoming of {found.accounts} accounts"
+    shown = f", of which {len(found.faults)} are shown" if len(found.faults) < found.fault_count else ""
+    result = (
+        f"{found.fault_count} {'fault' if found.fault_count == 1 else 'faults'}{shown}"
+        if found.faults
+        else "all add up"
+    )
+    lines = [head.text, f"{checked}: {result}"]
+    if found.ended_holds is None:
+        lines.append("holds that have ended were not checked (--ended-holds reads the whole history for that)")
+    counts = {name: getattr(found, name) for name in ("open_holds", "ended_holds", "accounts")}
+    return Record(AUDIT, {**head.row, **counts, "hold_faults": found.fault_count}, "\n".join(lines))
 
 
 def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, Sequence[BalanceSum]]:
     """Return the index of the audit, and the sums at it. With one currency, the nodes' own sums say as much."""
     if (view.cluster_version or 0) < TRANSACTIONS_SINCE or len(Lookups(context).currencies()) == 1:
         return context.last_index(), ()
-    found = context.bank.sum_balances(system=True, timeout_s=context.left_s())
+    found = context.bank.sum_balances(system=True, timeout_s=context.at_most_s(LOOK_UP_S))
     return found.index, found.sums
 
 

@@ -45,7 +45,7 @@ def run(context: CommandContext, *, concurrency: int, batch: int, duration: floa
         raise usage(f"--batch: a call holds at most {BATCH_TRANSFERS_MAX} transfers", "choose a smaller batch")
     if accounts < 2:
         raise usage("--accounts: a transfer needs two", "choose 2 or more")
-    plan = Plan(token_hex(4), accounts, concurrency, batch, duration)
+    plan = Plan(token_hex(4), accounts, concurrency, batch, duration, context.id_prefix)
     return run_in_time(context, lambda: measure(context, plan, verify))
 
 

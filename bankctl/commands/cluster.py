@@ -14,6 +14,7 @@ from bankd.cluster_view import (
     Check,
     ClusterView,
     NodeView,
+    check_holds,
     check_sum,
     checks_of,
     log_time_warning,
@@ -39,6 +40,7 @@ CLUSTER: Final = (
     Column("imbalance", MONEY),
     Column("cluster_version", INT),  # absent: no node reports it
 )
+HOLDS: Final = (Column("open_holds", INT), Column("open_holds_max", INT), Column("overdue_holds", INT))  # once placed
 NODES: Final = (
     Column("node", TEXT),
     Column("address", TEXT),
@@ -120,6 +122,8 @@ def status(context: CommandContext) -> Exit:
             context.printer.note(f"{node.name} {told}")
     if ahead := log_time_warning(view.latest_status.clock):
         context.printer.note(f"the time {ahead}")
+    if view.latest_status.holds is not None and (holds := check_holds(view.latest_status.holds)).warns:
+        context.printer.note(f"holds {holds.detail}")
     if change := unfinished_change(view.latest_status):
         context.printer.note(change)
     if advice := upgrade_advice(view):
@@ -162,7 +166,7 @@ def summary(view: ClusterView) -> Record:
         "commit_index": latest_status.commit_index,
         "voters": view.voters,
         "voters_reached": view.voters_reached,
-        "imbalance": view.imbalance,
+        "imbalance": view.imbalance if view.shows_bank else None,
         "cluster_version": view.cluster_version,
     }
     parts = [
@@ -171,9 +175,13 @@ def summary(view: ClusterView) -> Record:
         f"term {latest_status.term}",
         f"commit {latest_status.commit_index}",
         f"voters up {view.voters_up}/{view.voters}",
-        f"imbalance {0 if check_sum(view).good else view.sum_in_words}",
     ]
-    return Record(CLUSTER, row, "  ".join(parts))
+    if view.shows_bank:
+        parts.append(f"imbalance {0 if check_sum(view).good else view.sum_in_words}")
+    if (holds := latest_status.holds) is None:
+        return Record(CLUSTER, row, "  ".join(parts))
+    counts = {"open_holds": holds.open, "open_holds_max": holds.open_max, "overdue_holds": holds.overdue}
+    return Record((*CLUSTER, *HOLDS), {**row, **counts}, "  ".join([*parts, f"holds {holds.open}"]))
 
 
 def short_id(cluster_id: ClusterId) -> str:

@@ -23,10 +23,11 @@ COLUMNS: Final = (
     Column("certificate", TEXT),
     Column("key", TEXT, in_table=False),
     Column("token", YES_NO),  # whether it has one
+    Column("id_prefix", TEXT, rare=True),
 )
 VARIABLES: Final = (
     "BANKCTL_CONTEXT", "BANKCTL_ENDPOINTS", "BANKCTL_CLUSTER", "BANKCTL_CA", "BANKCTL_CERTIFICATE", "BANKCTL_KEY",
-    TOKEN_VARIABLE, "BANKCTL_TOKEN_FILE",
+    TOKEN_VARIABLE, "BANKCTL_TOKEN_FILE", "BANKCTL_ID_PREFIX",
 )  # fmt: skip
 
 
@@ -37,6 +38,8 @@ def add(context: CommandContext, *, name: str, replace: bool) -> Exit:
     saved = contexts.load(context.environ)
     if name == DEFAULT:
         raise usage(f"{DEFAULT} is the context that saves nothing", "choose another name")
+    if context.options.data is not None:
+        raise usage("a context names a server, and cannot save --data", "give --data with each command")
     if name in saved.targets and not replace:
         raise usage(f"there is a context {name}, and it was not changed", "--replace saves a new one")
     target = context.given_target()
@@ -86,5 +89,5 @@ def row(name: str, target: Target | None, saved: Contexts) -> Row:
     shown: Row = {"context": name, "in_use": name == saved.in_use}
     if target is None:
         return shown
-    texts = {key: getattr(target, key) or None for key in ("cluster", "ca", "certificate", "key")}
+    texts = {key: getattr(target, key) or None for key in ("cluster", "ca", "certificate", "key", "id_prefix")}
     return {**shown, "endpoints": ",".join(target.endpoints), **texts, "token": bool(target.token)}

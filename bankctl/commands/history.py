@@ -1,4 +1,4 @@
-"""`history`: the recorded transfers of an account, or of all, and other kinds of rows if they are asked for."""
+"""`history`: the transfers and captures of an account, or of all, and other kinds of rows if they are asked for."""
 
 from collections.abc import Iterator
 from datetime import datetime, tzinfo
@@ -32,6 +32,10 @@ HISTORY: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
+WITHOUT_CALLER: Final = (
+    "Reads, accounts that were opened without settings, and rows from before cluster version 7 record no caller, so "
+    "they are not listed. The logs of the nodes have denied calls and changes of the cluster."
+)
 
 
 def history(
@@ -44,6 +48,7 @@ def history(
     status: str | None,
     text: str,
     reference: str | None,
+    caller: str | None,
     kind: tuple[LegKind, ...],
     wide: bool,
     newest_first: bool,
@@ -51,6 +56,7 @@ def history(
     read: ReadMode,
 ) -> Exit:
     since_ns, until_ns = period(since, until, timezone)
+    kind = kind or (tuple(LegKind) if caller else ())
     found = pages(
         context,
         account,
@@ -59,6 +65,7 @@ def history(
         statuses=[one for one, word in WORDS.items() if status_word(word) == status],
         text=text,
         reference=reference or "",
+        caller=caller or "",
         kinds=kind,
         newest_first=newest_first,
         read=read,
@@ -68,6 +75,8 @@ def history(
     more = bool(first.next_page_token)
     is_wide = wide or bool(kind) or needs_wide(context, HISTORY, map(row_of, first.transfers[:limit]), more=more)
     context.printer.listing(Listing("transfers", HISTORY, map(row_of, transfers), is_wide=is_wide))
+    if caller:
+        context.printer.note(WITHOUT_CALLER)
     return Exit.OK
 
 

@@ -1,26 +1,47 @@
-"""Make the legs of a transaction from what was typed. Their amounts get the decimals of their accounts' currencies."""
+"""Make the legs of a transaction from what was typed. Their amounts get the decimals of their accounts' currencies.
+
+Two things are looked up besides. A capture or a release must name the accounts of its hold. And the ledger replaces all
+velocity limits of an account at once, so a leg that changes one must name the others again.
+"""
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import attrs
 
 from bankctl.command_context import CommandContext
-from bankctl.currencies import Currencies, read_amount
-from bankctl.errors import CommandFailed, usage
-from bankctl.money import parse_amount, parse_signed
+from bankctl.currencies import READS, Currencies, read_amount
+from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.lookups import Lookups
+from bankctl.parsing.limits import LimitChanges
 from bankctl.parsing.parser import parse_within
 from bankctl.parsing.transaction_table import LEGS
 from bankctl.values import NO_BOUND
-from bankd.client import Leg, legs
-from bankd.errors import Exit
-from bankd.types import DEFAULT_CURRENCY, LEGS_MAX, NO_CEILING, NO_FLOOR, Currency, LegKind
+from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
+from bankd.errors import BankError, Code, Exit
+from bankd.money_text import parse_amount, parse_money, parse_signed
+from bankd.types import (
+    DEFAULT_CURRENCY,
+    LEGS_MAX,
+    LINEARIZABLE,
+    NO_CEILING,
+    NO_FLOOR,
+    VELOCITY_LIMITS_MAX,
+    Currency,
+    LegKind,
+    ReadMode,
+)
 
 SEE: Final = "see bankctl submit --help"
+SUGGESTED_MAX: Final = 3  # ids of holds in one hint
 NO_BOUNDS: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
 BALANCES: Final = (*NO_BOUNDS, "balance_min", "balance_max", "available_min", "available_max")
+
+MadeLeg = tuple[Leg, Currency | None]  # with the currency of its amounts, if it has any
 
 
 class TypedLeg(NamedTuple):
@@ -47,11 +68,11 @@ def parse_legs(texts: Sequence[str]) -> list[TypedLeg]:
     return typed
 
 
-def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg]) -> list[tuple[Leg, Currency | None]]:
-    """Return each leg with the currency of its amounts, if it has any. Raises CommandFailed or BankError."""
+def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None) -> list[MadeLeg]:
+    """`tx_id` is the id that the user gave the transaction. Raises CommandFailed or BankError."""
     currencies = Currencies(context)
     currencies.prepare({one.values.get("source") or one.values.get("account") or "" for one in typed} - {""})
-    maker = LegMaker(currencies, command)
+    maker = LegMaker(context, currencies, command, tx_id)
     if command != "submit":
         return [maker.make(one) for one in typed]
     made = []
@@ -67,7 +88,7 @@ def _naming(number: int) -> Iterator[None]:
         yield
     except CommandFailed as error:
         failure = error.failure
-        if failure.exit not in (Exit.USAGE, Exit.REFUSED):
+        if failure.exit not in (Exit.USAGE, Exit.REFUSED, Exit.NOT_FOUND):
             raise
         hint = SEE if failure.exit is Exit.USAGE else failure.hint
         metadata = {**failure.metadata, "leg": str(number)}
@@ -76,13 +97,19 @@ def _naming(number: int) -> Iterator[None]:
 
 
 class LegMaker:
-    """Makes legs in their order, because one may use an account or a currency that an earlier one adds."""
+    """Makes legs in their order, because one may use an account, a currency or a hold that an earlier one adds."""
 
-    def __init__(self, currencies: Currencies, command: str) -> None:
+    def __init__(self, context: CommandContext, currencies: Currencies, command: str, tx_id: str | None) -> None:
+        self._context = context
         self._currencies = currencies
         self._command = command
+        self._tx_id = tx_id
+        self._number = 0  # of the leg that is being made
+        self._holds: dict[str, tuple[str, str, Currency]] = {}  # by id: source, target and currency
+        self._limits: dict[str, Sequence[Limit]] = {}  # by account, as the earlier legs leave them
 
-    def make(self, typed: TypedLeg) -> tuple[Leg, Currency | None]:
+    def make(self, typed: TypedLeg) -> MadeLeg:
+        self._number += 1
         values = dict(typed.values)
         if "label" in values:
             values["labels"] = values.pop("label")
@@ -90,25 +117,62 @@ class LegMaker:
             values["currency"] = values["currency"] or ""
         match typed.kind:
             case LegKind.TRANSFER:
-                return self._transfer(**values)
+                return self._payment(legs.transfer, **values)
+            case LegKind.HOLD:
+                return self._hold(**values)
+            case LegKind.CAPTURE:
+                if values["keep_open"] and values["amount"] is None:
+                    raise usage("--keep-open needs an AMOUNT, or nothing is left to hold", self._see)
+                return self._of_hold(legs.capture, final=not values.pop("keep_open"), **values)
+            case LegKind.RELEASE:
+                return self._of_hold(legs.release, **values)
             case LegKind.CURRENCY:
                 return self._currency(**values), None
+            case LegKind.CLOSE_PERIOD:
+                return legs.close_period(**values), None
             case LegKind.OPEN:
                 self._currencies.expect_account(values["account"], values["currency"])
                 return self._of_account(legs.open, values)
             case LegKind.UPDATE:
                 self._need_one(
-                    values, ("floor", "ceiling", "state", "labels"), "--floor, --ceiling, --state or --label"
+                    values,
+                    (*NO_BOUNDS, "state", "velocity", "labels"),
+                    "--floor, --ceiling, --state, --velocity or --label",
                 )
                 return self._of_account(legs.update, values)
             case _:
                 self._need_one(values, BALANCES, "--balance-min, --balance-max, --available-min or --available-max")
                 return self._of_account(legs.check, values)
 
-    def _transfer(self, *, source: str, target: str, amount: str, currency: str, **rest: Any) -> tuple[Leg, Currency]:
+    def _payment(
+        self, make: Callable[..., Leg], *, source: str, target: str, amount: str, currency: str, **rest: Any
+    ) -> tuple[Leg, Currency]:
         found = self._currencies.named(currency) if currency else self._currencies.of(source, target)
         minor_units = read_amount("AMOUNT", amount, parse_amount, found, command=self._command)
-        return legs.transfer(source, target, minor_units, currency=found.code, **rest), found
+        return make(source, target, minor_units, currency=found.code, **rest), found
+
+    def _hold(self, *, expires_in: timedelta | str, **rest: Any) -> MadeLeg:
+        lifetime = expires_in if isinstance(expires_in, timedelta) else NEVER
+        leg, currency = self._payment(legs.hold, expires_in=lifetime, **rest)
+        if self._tx_id:
+            self._holds[f"{self._tx_id}#{self._number}"] = leg.source, leg.target, currency
+        return leg, currency
+
+    def _of_hold(self, make: Callable[..., Leg], *, hold: str, amount: str | None, **rest: Any) -> MadeLeg:
+        source, target, currency = self._find_hold(hold)
+        part = amount and read_amount("AMOUNT", amount, parse_amount, currency, command=self._command)
+        return make(hold, part, source=source, target=target, currency=currency.code, **rest), currency
+
+    def _find_hold(self, hold: str) -> tuple[str, str, Currency]:
+        """A hold keeps its accounts, so any node that knows it gives the right answer."""
+        for read in READS:
+            if hold not in self._holds and (
+                found := self._context.bank.get_hold(hold, read=read, timeout_s=self._context.left_s())
+            ):
+                self._holds[hold] = found.source, found.target, Currency(found.currency, found.exponent)
+        if hold not in self._holds:
+            raise hold_not_found(self._context, hold, LINEARIZABLE, "nothing was sent")
+        return self._holds[hold]
 
     def _currency(self, *, code: str, exponent: int | None, default: bool, **rest: Any) -> Leg:
         if default and exponent not in (None, DEFAULT_CURRENCY.exponent):
@@ -116,19 +180,83 @@ class LegMaker:
                 f"the default currency has {DEFAULT_CURRENCY.exponent} decimals", "leave out --exponent or --default"
             )
         if exponent is None and not default:
-            raise usage("a currency needs --exponent, its number of decimals", f"see bankctl {self._command} --help")
+            raise usage("a currency needs --exponent, its number of decimals", self._see)
         exponent = DEFAULT_CURRENCY.exponent if exponent is None else exponent
         self._currencies.expect_currency(Currency(code, exponent, default))
         return legs.currency(code, exponent=exponent, default=default, **rest)
 
-    def _of_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> tuple[Leg, Currency | None]:
+    def _of_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> MadeLeg:
         account = values.pop("account")
         amounts, currency = read_balances(values, lambda: self._currencies.of(account), command=self._command)
+        if changes := values.get("velocity"):
+            values["velocity"] = limits = self._change_limits(account, changes, is_new=make is legs.open)
+            if not values.get("exist_ok") or not self._find_account(account):
+                self._limits[account] = limits
+            if any(limit.amount is not None for limit in limits):
+                currency = self._currencies.of(account)
         return make(account, **(values | amounts)), currency
+
+    def _change_limits(self, account: str, changes: LimitChanges, *, is_new: bool) -> list[Limit]:
+        present = () if is_new or changes.removes_others else self._present_limits(account)
+        return read_limits(changes, present, lambda: self._currencies.of(account), command=self._command)
+
+    def _present_limits(self, account: str) -> Sequence[Limit]:
+        """A command that is run again must send what it sent then, even if the account's other limits have changed."""
+        if self._number <= len(self._recorded):
+            sent = self._recorded[self._number - 1]
+            if sent.source == account and "velocity" in sent.settings:
+                return tuple(sent.settings["velocity"])
+        if account in self._limits:
+            return self._limits[account]
+        found = self._find_account(account)
+        return [use.limit for use in found.velocity] if found else ()
+
+    def _find_account(self, account: str) -> Account | None:
+        return next(iter(Lookups(self._context).settings([account])), None)
+
+    @cached_property
+    def _recorded(self) -> Sequence[Transfer]:
+        """The legs that are recorded under the user's id."""
+        found = self._tx_id and self._context.bank.get_transaction(self._tx_id, timeout_s=self._context.left_s())
+        return found.legs if found else ()
+
+    @property
+    def _see(self) -> str:
+        return f"see bankctl {self._command} --help"
 
     def _need_one(self, values: Mapping[str, Any], names: Sequence[str], flags: str) -> None:
         if not any(values.get(name) for name in names):
-            raise usage(f"nothing is named: give {flags}", f"see bankctl {self._command} --help")
+            raise usage(f"nothing is named: give {flags}", self._see)
+
+
+def hold_not_found(context: CommandContext, hold: str, read: ReadMode, *first_hints: str) -> CommandFailed:
+    """Return the failure for an id that no hold has. It may be that of a transaction whose legs placed some."""
+    hint = "bankctl hold list shows the open ones; among several legs, a hold has the id TX_ID#LEG"
+    with suppress(BankError, CommandFailed):
+        found = context.bank.get_transaction(hold, read=read, timeout_s=context.left_s())
+        rows = found.legs if found else ()
+        placed = [leg.tx_id for leg in rows if leg.kind is LegKind.HOLD]
+        if meant := placed or list(dict.fromkeys(leg.hold for leg in rows if leg.hold)):
+            later = " or a later leg" if len(meant) > SUGGESTED_MAX else ""
+            hint = f"did you mean {' or '.join(meant[:SUGGESTED_MAX])}{later}?"
+    message, hints = f"no hold has the id {hold}", "; ".join([*first_hints, hint])
+    return CommandFailed(
+        Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "HOLD_NOT_FOUND", message, hints, metadata={"hold": hold})
+    )
+
+
+def read_limits(
+    changes: LimitChanges, present: Sequence[Limit], find: Callable[[], Currency], *, command: str
+) -> list[Limit]:
+    """Return all limits of an account after these changes. `find` is asked for its currency only for an amount."""
+    limits = changes.applied_to(
+        present, lambda text: read_amount("--velocity", text, parse_money, find(), command=command)
+    )
+    if len(limits) > VELOCITY_LIMITS_MAX:
+        names = ", ".join(f"{limit.direction}/{limit.period}" for limit in limits)
+        message = f"an account has at most {VELOCITY_LIMITS_MAX} velocity limits, and this one would have {names}"
+        raise usage(message, "remove one, as in --velocity in/week=none")
+    return limits
 
 
 def read_balances(

@@ -2,13 +2,24 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 import attrs
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.printing.columns import to_the_millisecond
-from bankd.errors import BankError, TransferRefused
+from bankd.errors import BankError, IdConflict, TransferRefused
+
+# What the user typed for a field that an id conflict names. The other fields have the same name in both places.
+TYPED_AS: Final = {
+    "rest": "amount",
+    "expires_in_ms": "--expires-in",
+    "never_expires": "--expires-in",
+    "labels": "--label",
+    "account_labels": "--label",
+    **{name: f"--{name.replace('_', '-')}" for name in ("keep_open", "up_to", "force", "value_date", "exist_ok")},
+}
 
 
 def begin(context: CommandContext, noun: str, tx_id: str | None) -> tuple[str, int]:
@@ -43,6 +54,14 @@ def was_sent(error: TransferRefused) -> bool:
     The client itself refuses a reversal of which nothing is left. A record under its id is then that of another write.
     """
     return "client_tx_id" in error.metadata
+
+
+def id_conflict(error: IdConflict, noun: str) -> CommandFailed:
+    """Return the failure for an id that is recorded with other fields. Its metadata keeps the ledger's names."""
+    failure = failure_of(error, noun=noun)
+    typed = ", ".join(dict.fromkeys(TYPED_AS.get(name, name) for name in error.differs))
+    message = failure.message.replace(f"fields: {', '.join(error.differs)}", f"fields: {typed}")
+    return CommandFailed(attrs.evolve(failure, message=message))
 
 
 def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:

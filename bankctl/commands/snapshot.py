@@ -65,6 +65,7 @@ BACKUP: Final = (
     Column("damage", TEXT, in_table=False),
     Column("read", TEXT, in_table=False),  # as above; absent: not known
     Column("warning", TEXT, in_table=False),  # what it may lack
+    Column("open_holds", INT, in_table=False, rare=True),  # absent: the bank never had a hold
 )
 
 TAKE_S: Final = 90.0  # for one asking, when --timeout does not say: more than the 60 s that a node grants a call
@@ -334,6 +335,8 @@ def row_of(file: str, found: "Found") -> Row:
             "accounts": found.content.accounts,
             "transfers": found.content.transfers,
         }
+        if holds := found.content.totals.holds:
+            row["open_holds"] = holds.open
     return row
 
 
@@ -354,6 +357,8 @@ def lines_of(file: str, found: "Found") -> list[str]:
             f"content  {content.content_id.hex()}, {byte_size(content.content_bytes)} before compression",
             f"ledger   {holdings(found)}; {content.totals}",
         ]
+        if content.totals.holds:
+            lines.append(f"holds    {content.totals.holds_text}")
     if found.damage:
         lines.append(f"DAMAGE   {found.damage}")
     lines.append(f"verdict  {'DAMAGED' if found.damage else 'sound'}")

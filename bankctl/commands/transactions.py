@@ -1,21 +1,21 @@
-"""`submit`, `account update`, `account close` and `currency add`: one transaction, sent and printed."""
+"""`submit`, `account update`, `account close`, `currency add` and `period`: one transaction, sent and printed."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import date
 from typing import Any, Final
 
 import attrs
 
+from bankctl.causes import LOOK_S, cause, find_background
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands.legs import TypedLeg, make_legs, parse_legs
-from bankctl.commands.sending import before_sending, begin, refused_before, was_sent
+from bankctl.commands.legs import MadeLeg, TypedLeg, make_legs, parse_legs
+from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
 from bankctl.errors import CommandFailed, failure_of, usage
 from bankctl.outcomes import (
     STATUS,
     WORDS,
     action,
-    cause,
-    find_settings,
     named_values,
     optional_columns,
     outcome,
@@ -37,8 +37,8 @@ from bankctl.printing.columns import (
 from bankctl.printing.output import Listing, Record
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
 from bankd.client import Transaction, Transfer
-from bankd.errors import Exit, TransferRefused
-from bankd.types import LegKind, Reason
+from bankd.errors import BankError, Exit, IdConflict, TransferRefused
+from bankd.types import LegKind, ReadMode, Reason
 
 # What a transaction gives to all its legs.
 SHARED: Final = (
@@ -75,6 +75,7 @@ LEGS: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
+PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 
 def submit(
@@ -111,22 +112,43 @@ def close_account(context: CommandContext, *, account: str, sweep_to: str | None
     return send_transaction(context, tx_id, send)
 
 
+def close_period(context: CommandContext, *, day: date, tx_id: str | None) -> Exit:
+    def send(sent_id: str) -> Transaction:
+        return context.bank.close_period(day, tx_id=sent_id, timeout_s=context.left_s())
+
+    closed = context.bank.list_closed_periods(timeout_s=context.left_s())
+    if closed and day <= closed[-1].last_day:
+        context.printer.warn(f"all days up to {closed[-1].last_day} are closed already, so this changes nothing")
+    return send_transaction(context, tx_id, send)
+
+
+def list_periods(context: CommandContext, *, read: ReadMode) -> Exit:
+    closed = context.bank.list_closed_periods(read=read, timeout_s=context.left_s())
+    rows: list[Row] = [{"last_day": str(one.last_day), "time": one.time_ns, "index": one.index} for one in closed]
+    context.printer.listing(Listing("periods", PERIODS, rows))
+    return Exit.OK
+
+
 def send_legs(
     context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None, **shared: Any
 ) -> Exit:
     with before_sending("transaction", tx_id):
-        made = make_legs(context, command, typed)
+        made = make_legs(context, command, typed, tx_id)
+    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, made, sent_id, **shared))
 
-    def send(sent_id: str) -> Transaction:
-        done = context.bank.try_submit([leg for leg, _ in made], tx_id=sent_id, timeout_s=context.left_s(), **shared)
-        # The answer has only the currencies that the legs name and the bank has, so not that of an update or a check.
-        legs = [
-            leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
-            for leg, (_, currency) in zip(done.legs, made, strict=True)
-        ]
-        return attrs.evolve(done, legs=tuple(legs))
 
-    return send_transaction(context, tx_id, send)
+def try_legs(context: CommandContext, made: Sequence[MadeLeg], tx_id: str, **shared: Any) -> Transaction:
+    """Submit the legs, and add to the answer what it lacks."""
+    done = context.bank.try_submit([leg for leg, _ in made], tx_id=tx_id, timeout_s=context.left_s(), **shared)
+    if done.ok and any(leg.hold for leg in done.legs):  # only the record says what is released and still held
+        with suppress(BankError, CommandFailed):
+            return context.bank.get_transaction(tx_id, at_least=done.index, timeout_s=context.at_most_s(LOOK_S)) or done
+    # The answer has only the currencies that the legs name and the bank has, so not that of an update or a check.
+    legs = [
+        leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
+        for leg, (_, currency) in zip(done.legs, made, strict=True)
+    ]
+    return attrs.evolve(done, legs=tuple(legs))
 
 
 def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[[str], Transaction]) -> Exit:
@@ -136,13 +158,15 @@ def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[
     with context.writing(f"transaction {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
         try:
             done = send(sent_id)
+            if done.error is not None and done.reason is None:
+                raise done.error
+        except IdConflict as error:
+            raise id_conflict(error, "transaction") from None
         except TransferRefused as error:
             recorded = was_sent(error) and context.bank.get_transaction(sent_id, timeout_s=context.left_s())
             if not recorded:
                 raise
             done = attrs.evolve(recorded, error=error)
-        if done.error is not None and done.reason is None:
-            raise done.error
     is_repeated = done.index <= last_index
     if not done.ok:
         raise refusal(context, done, is_repeated=is_repeated)
@@ -155,13 +179,18 @@ def refusal(context: CommandContext, done: Transaction, *, is_repeated: bool) ->
     """Return the failure for a transaction that the ledger refused, now or when it first saw the id."""
     assert done.error is not None, "only a transaction that took effect has no error"
     leg = done.legs[max(done.leg, 1) - 1]
-    accounts = find_settings(context, leg)
+    known = find_background(context, leg)
     which = f"leg {done.leg} of {len(done.legs)} ({' '.join(action(leg).split())}): " if len(done.legs) > 1 else ""
+    account = known.account(leg.source) if leg.reason is Reason.ACCOUNT_NOT_EMPTY else None
+    holds = f"; see: bankctl hold list {leg.source}" if account and (account.held or account.incoming) else ""
+    date_hint = ", with a value date in an open period" if leg.reason is Reason.PERIOD_CLOSED else ""
     failure = attrs.evolve(
         failure_of(done.error),
         exit=Exit.REFUSED,
-        message=f"{which}{cause(leg, accounts=accounts) or 'a balance would not fit in 64 bits'}",
-        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused, so use a new id to try again",
+        message=f"{which}{cause(leg, known=known) or 'a balance would not fit in 64 bits'}",
+        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused, so use a new id to try again"
+        + date_hint
+        + holds,
     )
     if is_repeated:
         return refused_before(failure, f"transaction {done.tx_id} was refused", done.time_ns, f": {failure.message}")
@@ -190,10 +219,12 @@ def listing_of(context: CommandContext, done: Transaction, when: str, *, is_repe
         "labels": tuple(done.labels.items()) or None,
         "caller": done.caller or None,
     }
-    if len(done.legs) == 1:
-        what, words, lines = action(done.legs[0]), outcome(done.legs[0]), [""]
+    if not done.legs[0].legs:
+        [leg] = done.legs
+        what, words, lines = action(leg), outcome(leg, known=find_background(context, leg)), [""]
     else:
-        what = f"transaction of {len(done.legs)} legs"
+        hidden = done.legs[0].legs - len(done.legs)
+        what = f"transaction of {len(done.legs) + hidden} legs" + (f", {hidden} between others" if hidden else "")
         words = refused_words(done.reason) if done.reason and not done.ok else WORDS[done.status]
         lines = [line_of(context, leg, head) for leg in done.legs]
     text = "   ".join([what, words, f"index {done.index}", f"id {done.tx_id}", *named_values(SHARED, head), when])
@@ -208,6 +239,6 @@ def line_of(context: CommandContext, leg: Transfer, head: Row) -> str:
     """Return the line of a leg, with all that the line of its transaction does not say."""
     own = {key: value for key, value in row_of(leg).items() if value != head.get(key)}
     has_cause = leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
-    refused = [outcome(leg, accounts=find_settings(context, leg))] if has_cause else []
+    refused = [outcome(leg, known=find_background(context, leg))] if has_cause else []
     number = f"{leg.leg:>{len(str(leg.legs)) + 2}}"
     return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *OF_ONE_LEG), own)])

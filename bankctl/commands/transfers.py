@@ -3,26 +3,21 @@
 The last two also take the id of a transaction, and then leave the rest to `transactions`.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from datetime import date
 from typing import Final
 
 import attrs
 
+from bankctl.causes import NOTHING_KNOWN, Background, beside_balance, cause, find_background, find_missing
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands import transactions
-from bankctl.commands.sending import before_sending, begin, refused_before, was_sent
+from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
 from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
-from bankctl.money import parse_amount
 from bankctl.outcomes import (
     STATUS,
-    above_floor,
     action,
-    cause,
-    find_missing,
-    find_settings,
-    money_of,
     named_values,
     optional_columns,
     outcome,
@@ -30,12 +25,13 @@ from bankctl.outcomes import (
 )
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankctl.rows import AMOUNT, leg_columns
-from bankd.client import Account, Transaction, Transfer
+from bankctl.rows import AMOUNT, EXCEEDED, OF_HOLDS, leg_columns, money_of
+from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
-from bankd.errors import BankError, Code, Exit, NotATransfer, TransferRefused
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, LegKind, ReadMode, Reason
+from bankd.errors import BankError, Code, Exit, IdConflict, NotATransfer, TransferRefused
+from bankd.money_text import parse_amount
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -53,8 +49,11 @@ COLUMNS: Final = (
     Column("reversals", TEXT),  # by these transfers, with commas between
     *optional_columns(TEXT, later=True),
     *leg_columns(TEXT),
-    Column("kind", WORD, rare=True),  # "empty" if --up-to found nothing to move
+    Column("kind", WORD, rare=True),  # "empty" if --up-to found nothing to move, or one of the kinds of holds
+    *OF_HOLDS,
+    EXCEEDED,
 )
+DONE: Final = {LegKind.TRANSFER: "paid", LegKind.HOLD: "made", LegKind.CAPTURE: "paid", LegKind.RELEASE: "released"}
 # What the line of a transfer names after its id.
 NAMED: Final = [
     *optional_columns(TEXT),
@@ -152,15 +151,18 @@ def reverse(
         minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
         return send_once(context, tx_id, send)
     with before_sending("transfer", tx_id):
-        is_transaction = isinstance(find(context, original, LINEARIZABLE), Transaction)
-    return (
-        transactions.send_transaction(context, tx_id, send_all) if is_transaction else send_once(context, tx_id, send)
-    )
+        found = find(context, original, LINEARIZABLE)
+    if not isinstance(found, Transaction):
+        return send_once(context, tx_id, send)
+    if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in found.legs):
+        hint = f"end it with bankctl hold release, or reverse one of its captures; see: bankctl hold show {original}"
+        raise usage(f"{original} is a hold, which moves no money", hint)
+    return transactions.send_transaction(context, tx_id, send_all)
 
 
 def not_one_transfer(original: str, found: Transaction) -> CommandFailed:
     """Return the failure for --amount with the id of a transaction, or of a leg that is no transfer."""
-    paid = [leg.tx_id for leg in found.legs if leg.ok and leg.kind is LegKind.TRANSFER]
+    paid = [leg.tx_id for leg in found.legs if leg.ok and leg.kind in PAYMENT_KINDS]
     if paid and original == found.tx_id:
         return usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {paid[0]}")
     return usage(f"{original} moved no money, and --amount is for a transfer", f"see: bankctl status {found.tx_id}")
@@ -174,12 +176,16 @@ def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Tran
         return context.bank.get_transaction(tx_id, read=read, timeout_s=context.left_s())
 
 
-def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], Transfer]) -> Exit:
-    """Send one transfer, and print its outcome. `tx_id`: the id that the user gave it."""
-    sent_id, last_index = begin(context, "transfer", tx_id)
+def send_once(
+    context: CommandContext, tx_id: str | None, send: Callable[[str], Transfer], kind: LegKind = LegKind.TRANSFER
+) -> Exit:
+    """Send one transfer, or one leg of another kind, and print its outcome. `tx_id`: the id that the user gave it."""
+    sent_id, last_index = begin(context, kind, tx_id)
     stopwatch = Stopwatch()
-    with context.writing(f"transfer {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
+    with context.writing(f"{kind} {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
         done = send(sent_id)
+        if isinstance(done.error, IdConflict):
+            raise id_conflict(done.error, kind)
         if done.error is not None and not isinstance(done.error, TransferRefused):
             raise done.error
     is_repeated = done.index <= last_index
@@ -187,26 +193,32 @@ def send_once(context: CommandContext, tx_id: str | None, send: Callable[[str], 
         raise refusal(context, done, done.error, is_repeated=is_repeated)
     text = f"{text_of(done)}   {stopwatch}"
     if is_repeated:
-        text = f"{text_of(done)}   paid on {to_the_millisecond(done.time_ns)}, nothing moved now"
+        text = f"{text_of(done)}   {DONE[kind]} on {to_the_millisecond(done.time_ns)}, nothing moved now"
     context.conclude(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
     return Exit.OK
 
 
 def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transfer that the ledger refused, now or when it first saw the id."""
-    missing, accounts = find_missing(context, [done]).get(done.tx_id, ()), find_settings(context, done)
-    failure = failure_of(error, done.exponent)
+    missing, known = find_missing(context, [done]).get(done.tx_id, ()), find_background(context, done)
+    failure = failure_of(error, done.exponent, done.kind)
     if missing:
         metadata = {**failure.metadata, "missing": ",".join(missing)}
         failure = attrs.evolve(failure, message=f"no such account: {', '.join(missing)}", metadata=metadata)
-    elif floor := above_floor(done, accounts) if done.reason is Reason.INSUFFICIENT_FUNDS else "":
-        has, needed = money_of(done, done.available or 0), money_of(done, done.amount)
-        failure = attrs.evolve(failure, message=f"{done.source} has {has}{floor}, {needed} needed")
+    elif done.reason is Reason.INSUFFICIENT_FUNDS:
+        failure = attrs.evolve(failure, message=cause(done) if done.available is None else lack_of_funds(done, known))
     elif done.reason and done.reason > Reason.INVALID_REVERSAL:
-        failure = attrs.evolve(failure, message=cause(done, accounts=accounts))
+        failure = attrs.evolve(failure, message=cause(done, known=known))
     if is_repeated:
-        return refused_before(failure, f"transfer {done.tx_id} was {outcome(done, missing, accounts)}", done.time_ns)
+        return refused_before(failure, f"{done.kind} {done.tx_id} was {outcome(done, missing, known)}", done.time_ns)
     return CommandFailed(failure)
+
+
+def lack_of_funds(done: Transfer, known: Background) -> str:
+    has, needed = money_of(done, done.available or 0), money_of(done, done.amount or done.asked)
+    source = known.account(done.source)
+    held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
+    return f"{done.source} has {has}{beside_balance(done, known)}, {needed} needed{held}"
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
@@ -217,7 +229,7 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
         return transactions.show(context, found)
     missing = find_missing(context, [found]).get(found.tx_id, ())
     row = {**row_of(found), "missing": ",".join(missing) or None}
-    text = f"{text_of(found, missing, find_settings(context, found))}   {to_the_millisecond(found.time_ns)}"
+    text = f"{text_of(found, missing, find_background(context, found))}   {to_the_millisecond(found.time_ns)}"
     context.printer.record(Record(COLUMNS, row, text))
     return Exit.OK if found.ok else Exit.REFUSED
 
@@ -229,7 +241,7 @@ def not_recorded(tx_id: str, hint: str) -> CommandFailed:
     )
 
 
-def text_of(done: Transfer, missing: tuple[str, ...] = (), accounts: Sequence[Account] = ()) -> str:
+def text_of(done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
     returned = [f"reversed {money_of(done, done.reversed)} by {', '.join(done.reversals)}"] if done.reversed else []
-    recorded = [action(done), outcome(done, missing, accounts), f"index {done.index}", f"id {done.tx_id}"]
+    recorded = [action(done), outcome(done, missing, known), f"index {done.index}", f"id {done.tx_id}"]
     return "   ".join([*recorded, *named_values(NAMED, row_of(done)), *returned])

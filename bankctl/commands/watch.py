@@ -7,7 +7,7 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.outcomes import STATUS, action, money_of, named_values, optional_columns, outcome, row_of
+from bankctl.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
 from bankctl.printing.columns import (
     EXACT_TEXT,
     INT,
@@ -21,7 +21,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing
-from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
+from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, money_of, needs_wide
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
@@ -135,5 +135,6 @@ def line_of(change: Change, row: Row) -> str:
         done = change.transfer
         assert done is not None, "a change is one of the two"
         balance = [] if done.balance is None else [f"balance {money_of(done, done.balance)}"]
-        parts = [action(done), outcome(done), *balance, f"id {done.tx_id}", *named_values(NAMED, row)]
+        tx_id = [f"id {done.tx_id}"] if done.tx_id else []  # an expiry has none
+        parts = [action(done), outcome(done), *balance, *tx_id, *named_values(NAMED, row)]
     return "  ".join([to_the_millisecond(change.time_ns), *parts, f"position {change.position}"])

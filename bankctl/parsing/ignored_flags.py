@@ -8,7 +8,7 @@ the command itself warns.
 from collections.abc import Iterator
 from datetime import datetime
 
-from bankctl.parsing.parser import Invocation
+from bankctl.parsing.parser import EXPORT, Invocation
 
 
 def ignored_flags(asked: Invocation) -> Iterator[str]:
@@ -22,13 +22,13 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
     local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
-    if "timezone" in typed and not local_times:
+    if "timezone" in typed and not local_times and command.path != ("statement",):
         yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
     if "color" in typed and options.color == "always" and options.output in ("json", "jsonl"):
         yield "--color is ignored: JSON has no colors"
     if "output" in typed and options.output == "table" and command.path == ("watch",):
         yield "--output table is ignored: changes are printed one by one, as text"
-    if "wide" in typed and options.output in ("json", "jsonl", "table") and command.path != ("export",):
+    if "wide" in typed and options.output in ("json", "jsonl", "table") and command.path != EXPORT:
         yield f"--wide is ignored: --output {options.output} shows every value that a row has"
     elif "wide" in typed and "sum" in typed:
         yield "--wide is ignored: sums have no further columns"

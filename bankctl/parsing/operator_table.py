@@ -6,7 +6,18 @@ from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.values import parse_context, parse_count, parse_duration
 
 # What a command ignores that asks no node.
-REMOTE: Final = ("--context", "--endpoints", "--cluster", "--ca", "--certificate", "--key", "--token-file", "--timeout")
+REMOTE: Final = (
+    "--context",
+    "--endpoints",
+    "--data",
+    "--cluster",
+    "--ca",
+    "--certificate",
+    "--key",
+    "--token-file",
+    "--id-prefix",
+    "--timeout",
+)
 
 SAVE_ABOUT: Final = """\
 Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and sound. It holds all writes that
@@ -17,6 +28,11 @@ Old transfers never change. So with --to-dir each backup adds a small file to DI
 (.state) as you like, but no .rows file that a backup still needs.
 
 If the connection is lost, the download continues over a new one. If the node does not come back, the command starts again with another node."""
+AUDIT_ABOUT: Final = """\
+Compares all nodes at one log index, and checks that each currency adds up to 0. If holds are open, it lists them and all accounts: what an account has held
+and incoming must be the sum of its open holds, and what a hold has captured, released and still holds must be what it reserved. The bank may go on meanwhile.
+
+The exit code is 8 if a check fails, or if a node does not answer. Without --timeout, each question may take 30 s, and a page of the history 60 s."""
 STALE: Final = Flag("--stale", "ask one node, and no quorum: the latest acknowledged writes may be missing")
 
 CONTEXT: Final = Argument("name", "NAME", "the context", parse_context)
@@ -131,9 +147,10 @@ OPERATOR_COMMANDS: Final = (
         ignores=REMOTE,
     ),
     Command(
-        ("audit",), "check that each currency adds up to 0 and all nodes have the same state", "bankctl.commands.audit:audit",
-        ("audit", "audit -o json"),
-        about="Compares all nodes at one log index. The exit code is 8 if the sum of a currency is not 0, if two nodes differ, or if a node does not answer.", timeout_s=30.0,
+        ("audit",), "check that currencies and holds add up, and all nodes agree", "bankctl.commands.audit:audit",
+        ("audit", "audit --ended-holds -o json"), (),
+        (Flag("--ended-holds", "check the holds that have ended, too; this reads the whole history"),),
+        about=AUDIT_ABOUT, timeout_s=None,
     ),
     Command(
         ("bench", "run"), "measure transfers against a running cluster", "bankctl.commands.bench:run",

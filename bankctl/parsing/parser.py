@@ -25,7 +25,11 @@ from bankd.commandline.output import suggestion
 
 HELP: Final = "help"  # before a command, or alone
 VERSION: Final = "version"  # the command that --version stands for
+EXPORT: Final = ("export",)  # the command whose --excel is for its file, and not for stdout
 TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # there is no flag for it, because other users can read a command line
+OF_SERVERS: Final = ("context", "endpoints", "ca", "certificate", "key", "token_file")  # flags that --data excludes
+OF_LINES: Final = ("account", "since", "until", "timezone", "force", "wide", "excel")  # flags that Parquet excludes
+OF_CLUSTERS: Final = (*OF_SERVERS, "data", "cluster", "node", "read")  # flags that an export of a backup excludes
 
 Typed = dict[str, list[str]]
 
@@ -36,13 +40,16 @@ class Options:
 
     context: str  # empty for the context in use
     endpoints: tuple[str, ...]
+    data: str | None  # the folder of a bank that runs in this process
     cluster: str  # empty to accept any cluster
     ca: str  # empty for plain text
     certificate: str
     key: str
     token_file: str
+    id_prefix: str
     timeout: float | None  # seconds, for the whole command; None means no limit
     output: str
+    excel: bool
     color: str
     quiet: bool
     verbose: bool
@@ -79,6 +86,10 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     if isinstance(found, Group):
         raise usage(f"{found.typed or 'bankctl'} needs one of: {', '.join(grammar.members(found))}", see(found))
     refuse_unknown_flags(grammar, found, given)
+    if "data" in given and (others := [name for name in OF_SERVERS if name in given]):
+        raise usage(f"--data opens a folder, and --{others[0].replace('_', '-')} is for a server", "give one of them")
+    if found.path == EXPORT:
+        refuse_flags_of_other_exports(given)
     environ = without_unused_variables(found, given, environ)
     values = argument_values(grammar, found, arguments)
     values |= {flag.name: flag_value(found, flag, typed, environ) for flag in found.flags}
@@ -86,6 +97,10 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     if options["timeout"] is None:
         longer = [flag.timeout_s for flag in found.flags if flag.name in given and flag.timeout_s is not None]
         options["timeout"] = max(longer, default=found.timeout_s)
+    if "excel" in given and found.path != EXPORT:
+        if given.get("output", "csv") != "csv":
+            raise usage(f"--excel is for CSV, and --output asks for {given['output']}", "give one of them")
+        options["output"] = "csv"
     del options["help"], options["version"]
     options["token"] = "" if "token_file" in given else environ.get(TOKEN_VARIABLE, "")
     options["given"] = frozenset(
@@ -199,6 +214,19 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     elsewhere = next((command.typed for command in grammar.commands if word in command.path), None)
     meant = f"; did you mean {elsewhere}?" if elsewhere else suggestion(word, [*members, HELP])
     raise usage(f"unknown command {' '.join((*group.path, word))!r}{meant}", see(group))
+
+
+def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:
+    """Refuse a flag that this kind of export would ignore, because its files would not have what was asked for."""
+    if given.get("format") != "parquet":
+        excluded, why, hint = ["backup", "node"], "is only for a Parquet export", "add --format parquet"
+    elif "backup" in given and given.keys().isdisjoint(OF_LINES):
+        excluded, why, hint = [*OF_CLUSTERS], "is for a running bank, and --backup needs none", "give one of them"
+    else:
+        excluded, why = [*OF_LINES], "is not for a Parquet export, which always has all rows and columns"
+        hint = "to begin again, name an empty folder" if "force" in given else "leave it out, and select in your query"
+    if name := next((name for name in excluded if name in given), None):
+        raise usage(f"--{name.replace('_', '-')} {why}", hint)
 
 
 def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str]) -> None:

@@ -1,4 +1,4 @@
-"""The part of the table of commands that is about transactions, currencies and the settings of accounts.
+"""The part of the table of commands that is about transactions, holds, currencies, periods and account settings.
 
 `LEGS` is the grammar of what `submit` takes in each --leg. A leg is written like the command that does the same alone,
 so the two share their arguments and flags.
@@ -9,7 +9,9 @@ from typing import Final
 import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
+from bankctl.parsing.limits import parse_limit, to_limit_changes
 from bankctl.values import (
+    NO_EXPIRY,
     check_amount,
     check_balance,
     check_bound,
@@ -18,11 +20,15 @@ from bankctl.values import (
     parse_day,
     parse_exponent,
     parse_label,
+    parse_last_day,
+    parse_lifetime,
     to_labels,
 )
+from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS
 from bankd.types import AccountState
 
 STATES: Final = tuple(state.value for state in AccountState)
+LIMIT_STARTS: Final = (*(f"{direction}/{period}=" for direction in DIRECTIONS for period in PERIODS), NO_LIMITS)
 
 ACCOUNT: Final = Argument("account", "ACCOUNT", "the account's id")
 CODE: Final = Argument("code", "CODE", "2 to 12 capital letters and digits, such as JPY", parse_code)
@@ -31,6 +37,10 @@ PAYMENT: Final = (
     Argument("target", "TO", "the account that is paid"),
     Argument("amount", "AMOUNT", "such as 12.50, with at most the decimals of the accounts' currency", check_amount),
 )
+HOLD: Final = Argument("hold", "HOLD", "the id of the hold, or of the leg that placed it, such as order-7#1")
+PART_OF_HOLD: Final = (
+    HOLD, Argument("amount", "AMOUNT", "such as 12.50 (default: all that is still held)", check_amount, required=False),
+)  # fmt: skip
 
 MEMO: Final = Flag("--memo", "text that is kept with the transfer, such as 'rent March'", "TEXT", default="")
 REFERENCE: Final = Flag("--reference", "the same for a reference, such as the number of an invoice", "TEXT", default="")
@@ -41,13 +51,22 @@ TX_ID: Final = Flag("--tx-id", "id of this transaction (default: a new one)", "I
 CURRENCY: Final = Flag("--currency", "its currency, which never changes (default: the bank's default currency)", "CODE", parse_code)  # fmt: skip
 HOW_TO_PAY: Final = (
     attrs.evolve(CURRENCY, summary="the currency that both accounts must have (default: that of FROM)"),
-    Flag("--up-to", "move as much as the floor of FROM allows, at most AMOUNT"),
-    Flag("--force", "skip floor, ceiling and freeze; needs a manager's rights"),
+    Flag("--up-to", "take as much as FROM has available and its velocity limits allow, at most AMOUNT"),
+    Flag("--force", "skip floor, ceiling, freeze and velocity limits; needs a manager's rights"),
+)
+HOW_TO_HOLD: Final = (
+    Flag("--expires-in", "when it ends by itself, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
+    *HOW_TO_PAY,
+)  # fmt: skip
+HOW_TO_CAPTURE: Final = (
+    Flag("--keep-open", "go on holding what is left after AMOUNT, instead of releasing it"),
+    Flag("--force", "skip a freeze; needs a manager's rights"),
 )
 SETTINGS: Final = (
     Flag("--floor", "the lowest balance that a debit may leave, such as -500.00, or none", "AMOUNT", check_bound, offers=("none",)),
     Flag("--ceiling", "the highest balance that a credit may leave, or none", "AMOUNT", check_bound, offers=("none",)),
     Flag("--state", "open, no-debits, no-credits, frozen or closed", "STATE", one_of(STATES), offers=STATES),
+    Flag("--velocity", "a velocity limit, such as out/day=1000.00 or in/week=20x; may be repeated", "LIMIT", parse_limit, offers=LIMIT_STARTS, collect=to_limit_changes),
 )  # fmt: skip
 NEW_LABEL: Final = attrs.evolve(LABEL, summary="set a label, or remove it with KEY= alone; may be repeated")
 DEFINITION: Final = (
@@ -57,34 +76,52 @@ DEFINITION: Final = (
 
 UPDATE_ABOUT: Final = """\
 Changes the settings that are named, and no others. A floor below 0 is an overdraft, and an account without a floor is external: money enters and leaves
-the bank through it. A bound beyond the present balance stops further debits or credits."""
+the bank through it. A bound beyond the present balance stops further debits or credits.
+
+A velocity limit caps what goes out or comes in during a calendar day, week or month: `out/day=1000.00` is an amount, `in/week=20x` a number of payments,
+and `out/month=1000.00+20x` both. Periods begin at midnight UTC, or at an offset: `out/day@+09:00=1000.00`. An account has at most 4 limits.
+
+A limit replaces the one with its direction and period, and the others stay. `out/day=none` removes one, and `none` all that the command does not name.
+For this the command reads the limits, and sends them all again: it prints what the account has afterwards."""
 CLOSE_ABOUT: Final = """\
-Only an account with the balance 0 can be closed. With --sweep-to, what it has above 0 is moved in the same transaction. A closed account refuses all
+Only an account with the balance 0 and without open holds can be closed. With --sweep-to, what it has above 0 is moved in the same transaction. A closed account refuses all
 transfers, and `bankctl account update --state open` opens it again."""
 CURRENCY_ABOUT: Final = """\
 A currency stays forever, and its exponent never changes. Adding it again with the same exponent changes nothing. The default currency is that of all
 accounts that name none, and can get a code once."""
 SUBMIT_ABOUT: Final = """\
 The legs run in order, and all take effect or none. A refusal names the leg and the cause, and the exit code is 1. With --tx-id it is safe to run the
-same command again. Words within a leg are quoted as in a shell. There are five kinds of legs:
+same command again. Words within a leg are quoted as in a shell. These are the kinds of legs:
 
 `transfer FROM TO AMOUNT` takes --currency, --up-to and --force like the command, and --reverses TX_ID. With --up-to and --sweep it moves only what FROM
 has above 0.
 
-`open ACCOUNT` takes --currency, --floor, --ceiling, --state and --label. With --exist-ok, an account that exists in this currency stays as it is.
+`hold FROM TO AMOUNT`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the commands of `bankctl hold`, and take --expires-in, --keep-open,
+--currency, --up-to and --force as those do. Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places order-7#1, which a later leg may name.
 
-`update ACCOUNT` takes --floor, --ceiling, --state and --label.
+`open ACCOUNT` takes --currency, --floor, --ceiling, --state, --velocity and --label. With --exist-ok, an account that exists in this currency stays as it is.
+
+`update ACCOUNT` takes --floor, --ceiling, --state, --velocity and --label.
 
 `check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max hold at its place. What is available
-is the balance above the floor.
+is the balance above the floor, less what is held.
 
-`currency CODE` takes --exponent or --default.
+`currency CODE` takes --exponent or --default. `close_period PERIOD` works like `bankctl period close`.
 
 Each leg may have its own --memo, --reference and --value-date."""
+HOLD_ABOUT: Final = """\
+No balance changes, but FROM cannot spend the money, and a capture cannot fail for funds. The hold lasts until it is captured or released, or until it
+expires. It has the id of this command, and with --tx-id it is safe to run the same command again."""
+CAPTURE_ABOUT: Final = """\
+Moves the money to the account for which it is held, and releases what is left. With --keep-open **a part is captured again each time**, unless you give
+the capture an id with --tx-id. A capture is a payment: statements list it, and `bankctl reverse` returns it."""
+RELEASE_ABOUT: Final = """\
+The account that was to pay can spend the money again. With AMOUNT, the rest stays held, and **that part is released again each time**, unless you give
+the release an id with --tx-id."""
 
 UPDATE_ACCOUNT: Final = Command(
-    ("account", "update"), "change the floor, ceiling, state or labels of an account", "bankctl.commands.transactions:update_account",
-    ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --label case=77"),
+    ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.transactions:update_account",
+    ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --velocity out/day=1000.00"),
     (ACCOUNT,), (*SETTINGS, NEW_LABEL, TX_ID), about=UPDATE_ABOUT,
 )  # fmt: skip
 CLOSE_ACCOUNT: Final = Command(
@@ -95,6 +132,15 @@ CLOSE_ACCOUNT: Final = Command(
 ADD_CURRENCY: Final = Command(
     ("currency", "add"), "add a currency, or name the default one", "bankctl.commands.transactions:add_currency",
     ("currency add JPY --exponent 0", "currency add EUR --default"), (CODE,), DEFINITION, about=CURRENCY_ABOUT,
+)  # fmt: skip
+PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last day such as 2026-11-15", parse_last_day)
+PERIOD_ABOUT: Final = """\
+Closes the period and all days before it. From then on their statements never change: a transfer with a value date on
+one of these days is refused. This cannot be undone. The last day must have ended in every time zone, which it has at
+12:00 UTC of the next day. Only an admin may close a period, and the cluster needs version 9."""
+CLOSE_PERIOD: Final = Command(
+    ("period", "close"), "close a month, so that its statements never change", "bankctl.commands.transactions:close_period",
+    ("period close 2026-11", "period close 2026-12-15"), (PERIOD,), (TX_ID,), about=PERIOD_ABOUT,
 )  # fmt: skip
 SUBMIT: Final = Command(
     ("submit",), "make a transaction of several legs, all or none", "bankctl.commands.transactions:submit",
@@ -109,6 +155,29 @@ SUBMIT: Final = Command(
     ),
     about=SUBMIT_ABOUT,
 )  # fmt: skip
+_NOTES: Final = (
+    attrs.evolve(MEMO, summary="text that is kept with it, such as 'room 12'"),
+    REFERENCE,
+    VALUE_DATE,
+    LABEL,
+)
+HOLD_WRITES: Final = (
+    Command(
+        ("hold", "create"), "reserve money of one account for another", "bankctl.commands.holds:create",
+        ("hold create ann hotel 300.00 --expires-in 72h --tx-id stay-4", "hold create ann fuel 150.00 --up-to --expires-in 15m"),
+        PAYMENT, (attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"), *HOW_TO_HOLD, *_NOTES), about=HOLD_ABOUT,
+    ),
+    Command(
+        ("hold", "capture"), "pay the money of a hold, or a part of it", "bankctl.commands.holds:capture",
+        ("hold capture stay-4", "hold capture stay-4 120.00 --keep-open --tx-id night-1"),
+        PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this capture (default: a new one)"), *HOW_TO_CAPTURE, *_NOTES), about=CAPTURE_ABOUT,
+    ),
+    Command(
+        ("hold", "release"), "give the money of a hold back, or a part of it", "bankctl.commands.holds:release",
+        ("hold release stay-4", "hold release stay-4 60.00 --tx-id stay-4-shorter"),
+        PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_NOTES), about=RELEASE_ABOUT,
+    ),
+)  # fmt: skip
 
 
 def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
@@ -119,10 +188,14 @@ _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--availa
 LEGS: Final = Grammar(
     (
         _leg("transfer", PAYMENT, *HOW_TO_PAY, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
+        _leg("hold", PAYMENT, *HOW_TO_HOLD),
+        _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
+        _leg("release", PART_OF_HOLD),
         _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),
         _leg("update", (ACCOUNT,), *SETTINGS, NEW_LABEL),
         _leg("check", (ACCOUNT,), *(Flag(word, "an amount", "AMOUNT", check_balance) for word in _CHECKS)),
         _leg("currency", (CODE,), *DEFINITION),
+        _leg("close_period", (PERIOD,)),
     ),
     (Group((), "", SUBMIT.examples),),
     (),

@@ -14,13 +14,15 @@ import attrs
 
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
+from bankd.core.velocity import Limit, LimitUse
 from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR
 from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
-Value = str | int | float | bool | Labels | None  # None means unknown or not applicable
+Velocity = tuple[Limit, ...] | tuple[LimitUse, ...] | LimitUse
+Value = str | int | float | bool | Labels | Velocity | None  # None means unknown or not applicable
 Row = Mapping[str, Value]  # by column key
-JsonValue = str | int | float | bool | dict[str, str]
+JsonValue = str | int | float | bool | Mapping[str, object] | Sequence[object]
 
 
 @attrs.frozen

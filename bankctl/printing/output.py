@@ -64,7 +64,9 @@ class Listing:
     """A result with many rows.
 
     `name` is their key in JSON. `line` formats one row as text; without it, the rows are a table on a terminal and
-    tab-separated cells elsewhere. `head` describes the listing as a whole.
+    tab-separated cells elsewhere. `head` describes the listing as a whole. `foot` makes a second listing after the
+    last row, such as their sums. JSON has it under its name. It follows a table as lines of text, and is a note in the
+    other formats, whose lines must all be alike.
 
     CSV and tab-separated cells get their columns before the rows are known. They have the rare ones only if `is_wide`,
     and otherwise a warning says if a value is left out.
@@ -76,6 +78,7 @@ class Listing:
     line: Callable[[Row], str] | None = None
     head: Record | None = None
     is_wide: bool = False
+    foot: "Callable[[], Listing] | None" = None
 
 
 @attrs.frozen
@@ -85,6 +88,7 @@ class Printer:
     color: str = "auto"  # auto, always, never
     quiet: bool = False
     verbose: bool = False
+    excel: bool = False  # CSV begins with a byte order mark
     _warnings: list[str] = attrs.field(factory=list)  # kept until the end when the output is JSON
 
     def record(self, record: Record) -> None:
@@ -107,12 +111,15 @@ class Printer:
                 self._table(listing.columns, listing.rows)
             case Format.JSON:
                 head = to_json(listing.head.columns, listing.head.row) if listing.head else {}
-                self._json({**head, listing.name: [to_json(listing.columns, row) for row in listing.rows]})
+                rows = _json_rows(listing)
+                self._json({**head, **rows, **(_json_rows(listing.foot()) if listing.foot else {})})
             case Format.JSONL:
                 for row in listing.rows:
                     self._json(to_json(listing.columns, row))
             case Format.CSV:
                 self._csv(*self._fixed(listing.columns, listing.rows, is_wide=listing.is_wide))
+        if listing.foot and self.format is not Format.JSON:
+            self._foot(listing.foot())
 
     def raw(self, text: str) -> None:
         """Print a text unchanged in every format, such as help or a completion script."""
@@ -227,15 +234,15 @@ class Printer:
 
         if isinstance(self.host.stdout, TextIOWrapper):
             self.host.stdout.reconfigure(encoding="utf-8")  # CSV has no escapes, so other encodings would alter ids
+        if self.excel:
+            self.host.stdout.write("\N{BYTE ORDER MARK}")
         writer = csv.writer(self.host.stdout, lineterminator="\n")
         writer.writerow(column.key for column in columns)
         writer.writerows(to_csv(columns, row) for row in rows)
 
     def _text(self, listing: Listing) -> None:
         if listing.head:
-            for head in visible_lines(listing.head.text).split("\n"):
-                parts = [part.lstrip() for part in head.split(GAP)]
-                self._line(head if width(head) <= self._room else "\n".join(filled(parts, self._room)))
+            self._wrapped(listing.head.text)
         if listing.line:
             for row in listing.rows:
                 if line := listing.line(row):
@@ -247,6 +254,20 @@ class Printer:
             shown, rows = self._fixed(in_table, listing.rows, is_wide=listing.is_wide)
             for row in rows:
                 self._line("\t".join(map(visible, to_cells(shown, row))))
+
+    def _foot(self, foot: Listing) -> None:
+        assert foot.line is not None, f"{foot.name} has no form as text"
+        self.flush()
+        for line in map(foot.line, foot.rows):
+            if self.has_fixed_columns or self.for_programs:
+                self.note(line)
+            else:
+                self._wrapped(line)
+
+    def _wrapped(self, text: str) -> None:
+        for line in visible_lines(text).split("\n"):
+            parts = [part.lstrip() for part in line.split(GAP)]
+            self._line(line if width(line) <= self._room else "\n".join(filled(parts, self._room)))
 
     def _fixed(
         self, columns: Sequence[Column], rows: Iterable[Row], *, is_wide: bool
@@ -271,6 +292,10 @@ class Printer:
         lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), self._room)
         for line, has_headings in lines:
             self._line(styled(line, BOLD, has_headings and self.colored(self.host.stdout)))
+
+
+def _json_rows(listing: Listing) -> dict[str, list[dict[str, JsonValue]]]:
+    return {listing.name: [to_json(listing.columns, row) for row in listing.rows]}
 
 
 def dump(value: object, stream: TextIO) -> str:

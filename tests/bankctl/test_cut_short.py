@@ -9,7 +9,8 @@ from io import BytesIO, StringIO
 import pytest
 
 from bankctl.cli import run
-from bankctl.commands import account_import, export
+from bankctl.commands import account_import
+from bankctl.commands.export import lines as export
 from bankctl.printing.output import Host
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
@@ -122,7 +123,7 @@ def test_a_lost_cluster_is_reported_also_where_notes_are_not(ask, server, flag):
 
 
 def test_an_import_whose_time_is_up_counts_its_rows(ask, server, monkeypatch):
-    times = iter([5.0, 5.0, 5.0])
+    times = iter([5.0, 5.0])  # for the last index, and for the first chunk
 
     def left_s(context):
         if (left := next(times, None)) is None:

@@ -3,6 +3,7 @@ import pytest
 from bankctl.errors import exit_code, failure_of
 from bankd import errors
 from bankd.errors import BankError, Code, Exit, Refusal
+from bankd.wire.schemas import too_low
 
 TABLE = [
     (errors.InsufficientFunds, Exit.REFUSED),
@@ -15,6 +16,7 @@ TABLE = [
     (errors.InvalidArgument, Exit.USAGE),
     (errors.NotATransfer, Exit.USAGE),
     (errors.AccountNotFound, Exit.NOT_FOUND),
+    (errors.HoldNotFound, Exit.NOT_FOUND),
     (errors.SnapshotNotFound, Exit.NOT_FOUND),
     (errors.NotAllowed, Exit.NOT_ALLOWED),
     (errors.Unavailable, Exit.UNAVAILABLE),
@@ -64,3 +66,7 @@ def test_amounts_in_a_refusal_are_shown_as_people_write_them():
 
 def test_a_refusal_that_says_less_is_shown_as_it_came():
     assert failure_of(errors.InsufficientFunds(refusal())).sentence == "it did not work"
+
+
+def test_the_advice_to_upgrade_the_cluster_is_given_once():
+    assert failure_of(BankError(too_low(6, "hold", 8))).sentence.count("upgrade") == 1

@@ -3,6 +3,7 @@
 import re
 import shlex
 import time
+from codecs import BOM_UTF8
 from contextlib import chdir
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -44,6 +45,8 @@ EFFECTS = {
     "account create eve [--floor none]": "floor none",
     "account create eve [--ceiling 7]": "ceiling 7.00",
     "account create eve [--state frozen]": "state frozen",
+    "account create eve [--velocity out/day=7]": "velocity out/day=7.00",
+    "account update ann --floor 0 [--velocity in/week=7x]": "velocity in/week=7x",
     "account create eve [--label a=b]": "labels a=b",
     "account update ann --state open [--floor -7]": "floor -7.00",
     "account update ann --state open [--ceiling 7]": "ceiling 7.00",
@@ -57,7 +60,9 @@ EFFECTS = {
     "account list [--sum]": "9.00   2 accounts",
     "currency add KWD [--exponent 3]": "exponent 3",
     "currency add EUR --exponent 2 [--default]": "default",
+    "period close 2023-10 [--tx-id mine]": "id mine",
     "history [--reference inv-1]": "first",
+    "history [--caller shop]": "first",
     "history [--kind open]": "first",
     "statement ann --month 2023-11 [--by value-date]": "by value date",
     "statement ann --month 2023-11 --by value-date [--at-index 3]": "second",
@@ -73,6 +78,24 @@ EFFECTS = {
     "submit --leg 'open eve' [--reference hello]": "reference hello",
     "submit --leg 'open eve' [--value-date 2026-11-30]": "value date 2026-11-30",
     "submit --leg 'open eve' [--label a=b]": "labels a=b",
+    "hold create ann bob 1 [--expires-in never]": "never expires",
+    "hold create ann bob 1 [--currency JPY]": "CURRENCY_MISMATCH",
+    "hold create ann bob 99 [--up-to]": "5.00 (up to 99.00)",
+    "hold create ann bob 99 [--force]": "99.00  forced",
+    "hold capture h1 0.25 [--keep-open]": "still held 0.75",
+    "hold capture h1 [--force]": "1.00  forced",
+    **{
+        f"hold {write} [{flag} {value}]": seen
+        for write in ("create ann bob 1", "capture h1", "release h1")
+        for flag, value, seen in (
+            *(("--tx-id", "mine", "id mine"), ("--memo", "hi", "memo hi"), ("--reference", "hi", "reference hi")),
+            *(("--value-date", "2026-11-30", "value date 2026-11-30"), ("--label", "a=b", "labels a=b")),
+        )
+    },
+    "hold list [--after h1]": "h1\t",
+    "hold list [--limit 1]": "h2\t",
+    "balance ann [--available]": "available 7.00",
+    "audit [--ended-holds]": "0 ended",
     **{
         f"{line} -o csv [--wide]": ",currency,"
         for line in (
@@ -83,11 +106,15 @@ EFFECTS = {
     "account import new.txt [--format csv]": "1 opened",
     "account import names.csv [--encoding cp1252]": "Zoë  0.00",
     "account import new.csv [--decimal-mark ,]": "as --decimal-mark says",
+    "account import new.csv [--units minor]": "only for Parquet",
     "account import new.csv [--dry-run]": "would be opened",
     "account import new.csv [--ignore initial_balance]": "eve  0.00",
     "account list [--after ann]": "ann\t",
     "account list [--limit 1]": "bob\t",
     "account list [--system]": "@opening",
+    f"account list [--at {BEFORE}]": "ann\t9.00\t",
+    "account list [--at-index 2]": "ann\t9.00\t",
+    f"account list --at {AFTER} {TOKYO}": "had no account",
     f"balance ann [--at {BEFORE}]": "ann  9.00",
     "balance ann [--at-index 2]": "ann  9.00",
     f"balance ann --at {AFTER} {TOKYO}": "did not exist",
@@ -110,6 +137,8 @@ EFFECTS = {
     f"export all.csv --until {AFTER} {TOKYO}": "first",
     "export all.csv [--format jsonl]": '"tx_id":"first"',
     "export pay.csv [--force]": "first",
+    "export books --format parquet [--backup pay.csv]": "SNAPSHOT_DAMAGED",
+    "export books --format parquet [--node n9]": "no node n9",
     "transfer ann bob 1 [--tx-id mine]": "id mine",
     "transfer ann bob 1 [--memo hello]": "memo hello",
     "transfer ann bob 1 [--reference hello]": "reference hello",
@@ -122,6 +151,7 @@ EFFECTS = {
     "batch old.csv [--encoding cp1252]": "memo café",
     "batch memo.csv [--ignore memo]": "memo rent",
     "batch pay.csv [--decimal-mark ,]": "as --decimal-mark says",
+    "batch pay.csv [--units minor]": "only for Parquet",
     "batch pay.csv [--dry-run]": "sent [1]",
     "cluster health --timeout 9s [--wait]": "waiting for",
     "cluster top --count 2 [--interval 7s]": "slept [7.0]",
@@ -155,6 +185,9 @@ EFFECTS = {
                 "status first",
                 "batch pay.csv --dry-run",
                 "currency list",
+                "period list",
+                "hold list",
+                "hold show h1",
             ),
         )
     },
@@ -176,9 +209,10 @@ WARNINGS = {
 PLAIN = [
     *("account create eve", "account update ann --floor 0", "account close ann --sweep-to bob"),
     *("account import new.csv", "account show ann", "account list", "currency add KWD --exponent 3", "currency list"),
-    *("balance ann", "history"),
+    *("period close 2023-10", "period list", "balance ann", "history"),
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
     "submit --leg 'open eve'",
+    *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold list", "hold show h1"),
     *("reverse first", "status first", "batch pay.csv", "cluster status", "cluster members", "cluster health"),
     *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),
     *("cluster promote n1", "cluster replace-node n1 n4 --yes", "cluster remove-node n1 --yes", "snapshot trigger"),
@@ -220,6 +254,9 @@ def observe(slept, monkeypatch):
             server.bank.open_account("bob", 0)
             for tx_id in ("first", "second"):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
+            if line.startswith("hold"):
+                holds = [Transaction(tx_id, [legs.hold("ann", "bob", 100)]) for tx_id in ("h1", "h2")]
+                server.bank.apply(SubmitTransactions(holds))
             if "JPY" in line or line.startswith("watch --after 2"):
                 yen = Transaction("yen", [legs.currency("JPY", exponent=0)])
                 server.bank.apply(SubmitTransactions([yen]))
@@ -251,7 +288,7 @@ def test_every_command_and_every_flag_has_its_line():
     assert [*map(path_of, PLAIN)] == [command.path for command in COMMANDS]
     # The printer and the parser take care of the others, in the same way for all commands.
     common = {"--color", "--quiet", "--verbose", "--help", "--version"}
-    assert {flag.word for flag in GLOBAL_FLAGS} == {*REMOTE, "--output", *common}
+    assert {flag.word for flag in GLOBAL_FLAGS} == {*REMOTE, "--output", "--excel", *common}
 
 
 @pytest.mark.parametrize("line", EFFECTS)
@@ -272,11 +309,11 @@ def test_a_flag_that_has_no_effect_here_has_a_warning_and_the_command_still_work
 def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
     """Each value is wrong, so a command that takes notice of it fails. `context add` saves two of them."""
     server.valid_tokens = set()
-    wrong = {"--endpoints": server.address, "--cluster": "other", "--timeout": "0.000001ms"}
+    wrong = {"--endpoints": server.address, "--cluster": "other", "--timeout": "0.000001ms", "--id-prefix": "p" * 65}
     ignored = parse(GRAMMAR, shlex.split(line), {}).command.ignores
     plain, _ = observe(line)
     for flag in REMOTE:
-        value = wrong.get(flag, "missing")
+        value = "missing" if flag == "--id-prefix" and flag in ignored else wrong.get(flag, "missing")
         ran, _ = observe(f"{line} {flag} {value} -o csv")
         if flag in ignored:
             assert (ran.exit, f"warning: {flag} is ignored" in ran.err) == (plain.exit, True), flag
@@ -284,6 +321,8 @@ def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
             assert ran.exit is not plain.exit or f",{value}," in ran.out, flag
     ran, _ = observe(f"{line} -o json")
     assert ran.out.startswith("{") or "--output is ignored" in ran.err
+    ran, seen = observe(f"{line} --excel")
+    assert seen.count("\N{BYTE ORDER MARK}") == 1 + FILES["marked.csv"].count(BOM_UTF8) or "ignored" in ran.err
 
 
 def test_a_period_has_a_warning_where_an_export_is_continued(ask, server, tmp_path):

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankctl.money import parse_amount, parse_money, parse_signed
+from bankd.money_text import parse_amount, parse_money, parse_signed
 from bankd.types import BALANCE_MAX, BALANCE_MIN
 from bankd.units import format_money
 

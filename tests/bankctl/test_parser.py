@@ -12,8 +12,8 @@ from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, Stale
 
 PLAIN = {"reference": "", "value_date": None, "label": {}, "currency": None, "up_to": False, "force": False}
-UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "label": {}}
-NOW = {"at": None, "at_index": None, "timezone": UTC}  # the balance at no other time
+UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "velocity": None, "label": {}}
+NOW = {"at": None, "at_index": None, "timezone": UTC, "available": False}  # the balance at no other time
 
 
 def understood(line, **environ):
@@ -51,6 +51,7 @@ def understood(line, **environ):
             {
                 "file": "-",
                 "format": "csv",
+                "units": None,
                 "run": None,
                 "encoding": None,
                 "ignore": (),
@@ -102,7 +103,7 @@ def test_words_become_a_command_with_values(line, command, values):
         ("account create a --currency ''", "--currency is empty"),
         ("account update a --floor never", "--floor: 'never' is not an amount"),
         ("currency add JPY --exponent 10", "from 0 to 9"),
-        ("history --kind open,hold", "'hold' is not one of"),
+        ("history --kind open,lien", "'lien' is not one of"),
         ("transfer a b 1e3", "AMOUNT: 1e3 is in scientific notation"),
         ("transfer a b -5", "AMOUNT: -5 is negative"),
         ("transfer a b ''", "AMOUNT is empty: perhaps a shell variable is not set"),

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from bankctl import command_context
-from bankctl.outcomes import missing_at
+from bankctl.causes import missing_at
 from bankd.errors import Code, Exit, Refusal
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 from tests.core.ledger.bank import batch
@@ -349,7 +349,7 @@ def test_list_of_accounts_is_of_one_moment_or_says_that_it_is_not(ask, server, m
         return respond(method, attrs.evolve(request, query=query))
 
     monkeypatch.setattr(server, "_respond", respond_to_page)
-    monkeypatch.setattr("bankctl.commands.accounts.PAGE_ROWS", 1)
+    monkeypatch.setattr("bankctl.commands.account_list.PAGE_ROWS", 1)
     ran = ask("account list --system -o json")
     balances = [int(account["balance"]) for account in ran.json["accounts"]]
     assert (ran.exit, len(balances), sum(balances) == 0) == (Exit.OK, 3, adds_up)

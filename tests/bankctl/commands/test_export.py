@@ -10,7 +10,7 @@ import pytest
 
 from bankctl import export_file
 from bankctl.batch.reader import BatchInvalid, read_batch
-from bankctl.commands import export
+from bankctl.commands.export import lines as export
 from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.client import SyncBankClient, TransferRequest

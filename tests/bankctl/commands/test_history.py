@@ -1,5 +1,6 @@
 """`history`, `statement`, and balances at other times."""
 
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -61,7 +62,22 @@ def test_months_are_those_of_the_time_zone_that_is_given(ask):
     assert [line.get("tx_id") for line in in_zurich["lines"]] == [None, "t1", "t2", None]
     assert in_zurich["since"] == "2025-10-31T23:00:00.000000000Z"
     head = ask("statement acct1 --month 2025-11 --timezone Europe/Zurich -o text").lines[0]
-    assert head.endswith("2025-11-30T23:00:00.000Z (the period of Europe/Zurich; all times are UTC)")
+    assert head.endswith("2025-11-01T00:00:00.000+01:00 to 2025-12-01T00:00:00.000+01:00 (Europe/Zurich)")
+    first = in_zurich["lines"][1]
+    assert (first["time"][:16], first["local_time"][:16]) == ("2025-10-31T23:30", "2025-11-01T00:30")
+    assert in_zurich["timezone"] == "Europe/Zurich"
+    assert "local_time" not in ask("statement acct1 --month 2025-11 -o json").out
+
+
+@pytest.mark.parametrize("output", ["text", "table", "csv", "jsonl"])
+@pytest.mark.parametrize("by", ["time", "value-date"])
+def test_a_statement_shows_each_time_with_the_offset_that_its_zone_had_then(ask, server, output, by):
+    for hour in (0, 1):  # In between, the clocks of Zurich go back.
+        server.bank.clock_ns = ns(2025, 10, 26, hour, 30)
+        ask("transfer acct1 acct2 1.00")
+    ran = ask(f"statement acct1 --month 2025-10 --timezone Europe/Zurich --by {by} -o {output}")
+    assert re.findall(r"2025-10-26T(02:30):[0-9.]+(\+0.:00)", ran.out) == [("02:30", "+02:00"), ("02:30", "+01:00")]
+    assert (bool(re.search(r"[0-9]Z", ran.out)), ran.err) == (output == "jsonl", "")
 
 
 @pytest.mark.usefixtures("paid")

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import attrs
 import pytest
 
-from bankctl.commands import export
+from bankctl.commands.export import lines as export
 from bankd.client import SyncBankClient, legs
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.ledger.queries import SumBalances
@@ -337,6 +337,27 @@ def test_other_kinds_of_rows_are_listed_only_on_request_and_have_no_amount(ask, 
     assert "  leg 1 of 2  caller shop  " in ask("watch --after 3 --limit 1").out
 
 
+def test_the_history_of_a_caller_has_its_rows_of_all_kinds_and_says_what_it_lacks(ask, server):  # K47
+    sent = [
+        ("shop", "paid", legs.transfer("acct1", "acct2", 1)),
+        ("shop2", "of another", legs.transfer("acct1", "acct2", 1)),
+        ("shop", "lowered", legs.update("acct1", floor=-5)),
+        ("shop", "refused", legs.transfer("acct1", "acct2", 10**15)),
+    ]
+    for caller, tx_id, leg in sent:
+        server.bank.apply(SubmitTransactions([Transaction(tx_id, [leg])], caller=caller))
+
+    def ids(flags):
+        return [row["tx_id"] for row in records(ask(f"history {flags} -o csv").out)]
+
+    assert ids("--caller shop") == ["paid", "lowered", "refused"]
+    assert ids("acct2 --caller shop --newest-first") == ["refused", "paid"]
+    assert ids("--caller shop --kind update") == ["lowered"]
+    assert ids("--caller sho") == []
+    assert "record no caller, so they are not listed" in ask("history --caller sho").err
+    assert "--caller is empty" in ask("history --caller=").err
+
+
 def test_a_value_that_comes_after_the_columns_were_chosen_has_a_warning(ask, monkeypatch):
     monkeypatch.setattr("bankctl.commands.history.PAGE_ROWS", 1)
     ask("transfer acct1 acct2 1")
@@ -426,8 +447,8 @@ def test_an_audit_allows_negative_balances_and_finds_errors_that_cancel(ask, ser
     assert (ran.exit, ran.json["sums"]) == (Exit.OK, {"default": "0", "JPY": "0", "KWD": "0"})
     read = type(server.bank.ledger).read
 
-    def read_wrong_sums(ledger, query):
-        found = read(ledger, query)
+    def read_wrong_sums(ledger, query, clock_ns):
+        found = read(ledger, query, clock_ns)
         if not isinstance(query, SumBalances):
             return found
         sums = [attrs.evolve(one, balance=error) for one, error in zip(found.sums, (0, 7, -7), strict=True)]

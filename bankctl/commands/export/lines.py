@@ -1,8 +1,9 @@
 """`export`: the changes of the bank, or of an account, in a file that a later run continues.
 
 A file is narrow or wide, and stays so. A narrow one has the columns of earlier programs, and only opened accounts and
-transfers in the default currency. A wide one has everything. A new file begins narrow, and is written again if a change
-does not fit. So a bank that uses nothing new exports what it always did.
+transfers in the default currency. A capture is a transfer there, as it is for those programs. A wide one has
+everything. A new file begins narrow, and is written again if a change does not fit. So a bank that uses nothing new
+exports what it always did.
 """
 
 from collections.abc import Generator, Sequence
@@ -13,8 +14,8 @@ from typing import Final
 
 import attrs
 
+from bankctl.batch.source.loading import form_of
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
-from bankctl.commands.batch import form_of
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
 from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export, without_suffix
@@ -26,7 +27,7 @@ from bankctl.rows import transaction_id
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
 from bankd.os_files import sync_file
-from bankd.types import DEFAULT_CURRENCY, LegKind, ReadMode
+from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
 
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 NEW_FILE: Final = "name another file, or replace it with --force"
@@ -36,7 +37,7 @@ WORTH_A_WARNING: Final = [column for column in CHANGES if column.key not in ("cu
 NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
 
 
-def export(
+def export_lines(
     context: CommandContext,
     *,
     file: str,
@@ -52,8 +53,10 @@ def export(
     since_ns, until_ns = period(since, until, timezone)
     if file == "-":
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
+    if context.options.excel and form_of(file, format) != "csv":
+        raise usage("--excel is for CSV", "name a .csv file, or leave out --excel")
     source = Source(context, account, read)
-    full = Lines(CHANGES, form_of(file, format) == "csv")
+    full = Lines(CHANGES, form_of(file, format) == "csv", context.options.excel)
     go_on = f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
     try:
         with open_for_export(file) as stream:
@@ -68,12 +71,14 @@ def export(
                 context.printer.warn(f"--until is ignored: {file} has later changes already, and they stay")
             if wide and not lines.is_wide:
                 context.printer.warn(f"--wide is ignored: {file} exists, and keeps its columns")
+            if full.has_mark and not lines.has_mark:
+                context.printer.warn(f"--excel is ignored: {file} exists without a byte order mark ({NEW_FILE})")
             run = Run(context, source, export_file, position, until_ns, go_on)
             try:
                 if not lines.is_wide:
                     run.continue_narrow(file)
                 elif kept or wide:
-                    run.write_wide()
+                    run.write_wide(CHANGES[len(lines.columns) :], file)
                 else:
                     run.write_new(full)
             finally:
@@ -118,26 +123,30 @@ class Run:
         self.position, self.added = begin, 0
         self.write_wide()
 
-    def write_wide(self) -> None:
-        for changes in self._source.pages(self.position, self._until_ns):
-            self._write([{**NO_CODE, **row} for row in self._source.rows(changes)])
+    def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
+        """`lacking` are the columns that came after the file `name` was begun."""
+        for rows in map(self._source.rows, self._source.pages(self.position, self._until_ns)):
+            self._write([{**NO_CODE, **row} for row in rows])
+            if lost := [one.key for one in lacking if has_rare_values([one], rows)]:
+                self._context.printer.warn(f"{name} has no column for the {', '.join(lost)} of some rows ({NEW_FILE})")
+                lacking = ()
 
     def continue_narrow(self, name: str) -> None:
         """Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of."""
         has_warned = False
         for changes in self._source.pages(self.position, self._until_ns):
-            fitting = [one for one in changes if one.transfer is None or one.transfer.kind is LegKind.TRANSFER]
+            fitting = [one for one in changes if one.transfer is None or one.transfer.kind in PAYMENT_KINDS]
             other = next((one for one in fitting if self._source.other_currency(one)), None)
             if other is not None:
                 fitting = fitting[: start_of_transaction(fitting, fitting.index(other))]
-            self._write(self._source.rows(fitting))
+            self._write([*map(as_narrow, self._source.rows(fitting))])
             if other is not None:
                 code, added = self._source.other_currency(other), f"{self.added} changes were added before it"
                 message = f"{name} has no column for currencies, and the change {other.position} is in {code}; {added}"
                 raise usage(message, NEW_FILE)
             if not has_warned and has_rare_values(WORTH_A_WARNING, self._source.rows(changes)):
                 has_warned = True
-                lacks = "so it lacks transactions, settings, value dates and labels"
+                lacks = "so it lacks transactions, holds, settings, value dates and labels"
                 self._context.printer.warn(f"{name} keeps its columns, {lacks} (for all of it, {NEW_FILE})")
 
     def _write(self, rows: Sequence[Row]) -> None:
@@ -149,6 +158,10 @@ class Run:
 
     def _cut_short(self) -> Reached:
         return Reached(f"the export was cut short after {self.added} changes", self._go_on)
+
+
+def as_narrow(row: Row) -> Row:
+    return {**row, "change": LegKind.TRANSFER.value} if row["change"] == LegKind.CAPTURE else row
 
 
 def start_of_transaction(changes: Sequence[Change], place: int) -> int:
@@ -196,7 +209,8 @@ class Source:
             if without_suffix(change.position) == f"{index}_{place}"
         ]
         # Either position may lack the suffix, if an earlier program wrote the line or runs the node.
-        rows = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
+        rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
+        rows = rows if lines.is_wide else [*map(as_narrow, rows)]
         # The default currency may have got its code since. Earlier programs marked fewer texts in CSV.
         expected = [lines.encode([one]).replace(b"'", b"") for row in rows for one in (row, {**row, **NO_CODE})]
         if line.replace(b"'", b"") not in expected:

@@ -1,0 +1,252 @@
+"""`account list`: the accounts or their sums, as they are, or at a past moment as a trial balance."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
+from bankctl.commands.accounts import FIRST_COLUMNS, HOLDS, LISTED, MOMENT, PastMoment, hold_values, row_of
+from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.outcomes import named_values
+from bankctl.printing.columns import (
+    CURRENCY,
+    INT,
+    MONEY,
+    SMALL_INT,
+    WORD,
+    YES_NO,
+    Column,
+    Row,
+    has_rare_values,
+    money_in,
+    to_the_millisecond,
+)
+from bankctl.printing.output import Format, Listing, Record
+from bankctl.rows import needs_wide
+from bankd.client import AccountsPage, BalanceSum, Sums
+from bankd.client.transaction_results import RunningSums
+from bankd.errors import BankError, Code, Exit
+from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
+from bankd.units import format_money
+
+if TYPE_CHECKING:
+    from datetime import datetime, tzinfo
+
+MIXED_MOMENTS: Final = (
+    "the balances are not of one moment, and may not add up to 0: the bank changed meanwhile, "
+    "and the node runs an older program (upgrade it, or list them while nothing is paid)"
+)
+LATER_SETTINGS: Final = "the settings of some accounts changed while they were listed, and are newer than the balances"
+LATER_HOLDS: Final = (
+    "the list is not of one moment: from {account} on, held, incoming and available are as of index {holds_index} or "
+    "later, and the balances as of index {index}"
+)
+
+TOTAL: Final = (
+    Column("currency", WORD, in_table=False),
+    Column("exponent", SMALL_INT, in_table=False),
+    Column("balance", MONEY),
+    Column("accounts", INT),
+    Column("index", INT),
+)
+SUMS: Final = (*TOTAL, *HOLDS)
+PAST_SUMS: Final = (*TOTAL, Column("positive", MONEY), Column("negative", MONEY))
+PAST_ACCOUNTS: Final = (*FIRST_COLUMNS, *CURRENCY)  # the settings and the holds of a past moment are not known
+PAST_HEAD: Final = (Column("index", INT), *MOMENT, Column("provisional", YES_NO))
+
+
+@attrs.frozen
+class Selection:
+    """Which accounts are listed or added up."""
+
+    prefix: str
+    labels: Mapping[str, str]
+    system: bool
+
+
+def list_all(
+    context: CommandContext,
+    *,
+    after: str,
+    limit: int | None,
+    prefix: str | None,
+    label: Mapping[str, str],
+    system: bool,
+    sum: bool,
+    at: "datetime | None",
+    at_index: int | None,
+    timezone: "tzinfo",
+    wide: bool,
+    read: ReadMode,
+) -> Exit:
+    """List the accounts as they were when the first page was read, or at the moment that is given."""
+    if not all(label.values()):
+        raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
+    if sum and (after or limit):
+        raise usage("--sum adds up all accounts with the prefix and the labels", "leave out --after and --limit")
+    moment = PastMoment.of_flags(at, at_index, timezone)
+    selection = Selection(prefix or "", label, system or moment is not None)  # the sums are 0 only with `@opening`
+    if moment is not None and label:
+        context.printer.warn("--label selects by the labels that the accounts have now, not by those of that moment")
+    if sum:
+        return add_up(context, selection, read) if moment is None else add_up_past(context, selection, moment, read)
+    found = pages(context, after, limit, selection, moment, read)
+    first = next(found)
+    columns = LISTED if moment is None else PAST_ACCOUNTS
+    is_wide = wide or needs_wide(context, columns, map(row_of, first.accounts), more=first.more)
+    if moment is not None:
+        return trial_balance(context, moment, first, found, read, is_all=not (prefix or after), is_wide=is_wide)
+    accounts = chain.from_iterable(page.accounts for page in chain([first], found))
+    context.printer.listing(Listing("accounts", columns, map(row_of, accounts), is_wide=is_wide))
+    return Exit.OK
+
+
+def pages(
+    context: CommandContext,
+    after: str,
+    limit: int | None,
+    selection: Selection,
+    moment: PastMoment | None,
+    read: ReadMode,
+) -> Iterator[AccountsPage]:
+    left, index = limit, None if moment is None else moment.after_index
+    is_one_moment, has_later_settings, has_later_holds = True, False, False
+    while left is None or left > 0:
+        try:
+            page = context.bank.list_accounts(
+                after=after,
+                limit=PAGE_ROWS if left is None else min(left, PAGE_ROWS),
+                read=read,
+                timeout_s=context.left_s() or (None if moment is None else HISTORY_S),
+                at=None if moment is None else moment.before,
+                at_index=index,
+                balances_only=moment is not None,
+                **attrs.asdict(selection),
+            )
+        except BankError as error:
+            if moment is not None or index is None or error.reason != "PROGRAM_TOO_OLD":
+                raise
+            context.printer.warn(MIXED_MOMENTS)
+            index, is_one_moment = None, False
+            continue
+        if index and not has_later_settings and any((one.updated_index or 0) > index for one in page.accounts):
+            has_later_settings = True
+            context.printer.warn(LATER_SETTINGS)
+        if page.holds_index and page.accounts and not has_later_holds:
+            has_later_holds = True
+            context.printer.warn(
+                LATER_HOLDS.format(account=page.accounts[0].account, holds_index=page.holds_index, index=index)
+            )
+        yield page
+        if not page.next_after:
+            return
+        after, index = page.next_after, page.index if is_one_moment else None
+        left = None if left is None else left - len(page.accounts)
+
+
+def add_up(context: CommandContext, selection: Selection, read: ReadMode) -> Exit:
+    found = context.bank.sum_balances(read=read, timeout_s=context.left_s() or LOOK_UP_S, **attrs.asdict(selection))
+    rows = [row_of_sum(one, found.index) for one in found.sums]
+    context.printer.listing(Listing("sums", SUMS, rows, sum_in_words, is_wide=has_rare_values(SUMS, rows)))
+    if not rows:
+        context.printer.note(f"no account matches at index {found.index}")
+    return Exit.OK
+
+
+def row_of_sum(one: BalanceSum, index: int) -> Row:
+    parts = {} if one.positive is None else {"positive": one.positive, "negative": one.balance - one.positive}
+    currency: Row = {"currency": one.currency.code, "exponent": one.currency.exponent}
+    return {**currency, "balance": one.balance, "accounts": one.accounts, "index": index, **hold_values(one), **parts}
+
+
+def sum_in_words(row: Row) -> str:
+    accounts = f"{row['accounts']} {'account' if row['accounts'] == 1 else 'accounts'}"
+    further = named_values((*HOLDS, *PAST_SUMS[len(TOTAL) :]), row)
+    return "   ".join([money_in(int(str(row["balance"])), row), accounts, f"index {row['index']}", *further])
+
+
+# A past moment
+
+
+def trial_balance(
+    context: CommandContext,
+    moment: PastMoment,
+    first: AccountsPage,
+    others: Iterator[AccountsPage],
+    read: ReadMode,
+    *,
+    is_all: bool,
+    is_wide: bool,
+) -> Exit:
+    """Print the accounts, and then their sums. These are added up here, so they check what was printed.
+
+    `is_all` says that the flags leave no id out. Labels, and the rights of a tenant, show by the lack of `@opening`.
+    """
+    running, sums, has_opening, is_whole = RunningSums(), list[BalanceSum](), False, False
+
+    def accounts() -> Iterator[Row]:
+        nonlocal has_opening, is_whole
+        for page in chain([first], others):
+            running.add(page.accounts)
+            has_opening = has_opening or any(one.account == OPENING_ACCOUNT for one in page.accounts)
+            is_whole = is_all and has_opening and not page.more
+            yield from map(row_of, page.accounts)
+
+    def totals() -> Listing:
+        listed = context.bank.list_currencies(read=read, timeout_s=context.left_s()) if running.has_codes else None
+        sums.extend(running.sums(listed or [DEFAULT_CURRENCY]))
+        label = "sum" if is_whole else "sum of the listed accounts"
+        rows = [row_of_sum(one, first.index) for one in sums]
+        return Listing("sums", PAST_SUMS, rows, lambda row: f"{label}  {sum_in_words(row)}")
+
+    head = head_of(context, moment, first.index, provisional=first.provisional)
+    context.printer.listing(Listing("accounts", PAST_ACCOUNTS, accounts(), head=head, is_wide=is_wide, foot=totals))
+    return conclude(context, moment, sums, is_whole=is_whole)
+
+
+def add_up_past(context: CommandContext, selection: Selection, moment: PastMoment, read: ReadMode) -> Exit:
+    def ask(at_index: int | None, *, system: bool) -> Sums:
+        conditions = attrs.asdict(attrs.evolve(selection, system=system))
+        timeout_s = context.left_s() or HISTORY_S
+        return context.bank.sum_balances(
+            at=moment.before, at_index=at_index, read=read, timeout_s=timeout_s, **conditions
+        )
+
+    found = ask(moment.after_index, system=True)
+    # The sums of a tenant are those of its own accounts, and so the same without `@opening`.
+    is_whole = not (selection.prefix or selection.labels) and found.sums != ask(found.index or None, system=False).sums
+    rows = [row_of_sum(one, found.index) for one in found.sums]
+    head = head_of(context, moment, found.index, provisional=found.provisional)
+    context.printer.listing(Listing("sums", PAST_SUMS, rows, sum_in_words, head))
+    return conclude(context, moment, found.sums, is_whole=is_whole)
+
+
+def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisional: bool) -> Record | None:
+    """Return what says which moment the balances are of, or print it as a note where the format has no head."""
+    if provisional:
+        assert moment.before is not None, "a log index is never in the future"
+        when = to_the_millisecond(moment.before)
+        context.printer.warn(f"{when} is in the future: these are the balances now, and they may change")
+    row: Row = {"index": index, **attrs.asdict(moment), "provisional": provisional or None}
+    head = Record(PAST_HEAD, row, f"balances {moment}")
+    if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
+        context.printer.note(head.text)
+        return None
+    return head
+
+
+def conclude(context: CommandContext, moment: PastMoment, sums: Sequence[BalanceSum], *, is_whole: bool) -> Exit:
+    """Raises CommandFailed if these are the sums of all accounts, and one of them is not 0 (M1)."""
+    if not sums:
+        context.printer.note(f"no account matches {moment}")
+    elif is_whole and [one.accounts for one in sums] == [1]:  # only `@opening`
+        context.printer.note(f"the bank had no account {moment}")
+    wrong = [format_money(one.balance, one.currency.exponent, one.currency.code) for one in sums if one.balance]
+    if is_whole and wrong:
+        context.printer.flush()
+        message = f"the balances {moment} add up to {' and '.join(wrong)}, not to 0"
+        hint = "run bankctl audit, and bankd verify on the data directory of each node"
+        raise CommandFailed(Failure(Exit.UNHEALTHY, Code.DATA_LOSS, "NOT_BALANCED", message, hint))
+    return Exit.OK

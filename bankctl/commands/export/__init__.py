@@ -1,0 +1,29 @@
+"""`export`: the history in a file of lines (`lines`), or in a folder of Parquet files (`parquet`)."""
+
+import os
+from typing import Any
+
+from bankctl.command_context import CommandContext
+from bankctl.commands.export.lines import export_lines
+from bankctl.commands.export.parquet import export_parquet
+from bankctl.errors import usage
+from bankd.errors import Exit
+from bankd.types import ReadMode
+
+
+def export(
+    context: CommandContext,
+    *,
+    file: str,
+    format: str | None,
+    read: ReadMode,
+    backup: str | None,
+    node: str | None,
+    **of_lines: Any,
+) -> Exit:
+    """The parser has refused the flags that belong to the other format."""
+    if format == "parquet":
+        return export_parquet(context, file, backup, node, read)
+    if format is None and (os.path.isdir(file) or file.lower().endswith(".parquet")):
+        raise usage(f"{file} is no CSV or JSON lines file", "for a folder of Parquet files, add --format parquet")
+    return export_lines(context, file=file, format=format, read=read, **of_lines)

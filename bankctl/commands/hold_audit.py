@@ -1,0 +1,235 @@
+"""The part of `audit` that checks holds (M8, M9), while the bank goes on.
+
+It lists the open holds, and adds them up for each account. Then it lists the accounts, and compares. Each page is of
+its own log index. So before it looks at a page, it reads the rows of holds up to that index, and moves its sums along.
+It leaves out a row whose hold is still to be listed, because the page of that hold will show it.
+
+So the time grows with the open holds, the accounts and what happens meanwhile, and the memory with the accounts that
+have holds. Ended holds are only in the history. To check them too, `Replay` follows every hold from its first row on.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
+from bankctl.errors import OutOfTime
+from bankctl.lookups import Lookups
+from bankctl.rows import HOLD_KINDS, money_of
+from bankd.client import Account, Hold, Transfer
+from bankd.errors import BankError, NotAllowed
+from bankd.types import LINEARIZABLE, LegKind
+
+FAULTS_KEPT: Final = 20  # the others are only counted
+
+
+@attrs.define
+class Findings:
+    """What was checked, and what is wrong."""
+
+    open_holds: int = 0
+    ended_holds: int | None = None  # None: the history was not read
+    accounts: int = 0
+    fault_count: int = 0
+    faults: list[str] = attrs.field(factory=list)
+
+    def add_fault(self, sentence: str) -> None:
+        self.fault_count += 1
+        if len(self.faults) < FAULTS_KEPT:
+            self.faults.append(sentence)
+
+
+def audit_holds(context: CommandContext, *, reads_history: bool) -> Findings:
+    """A question without an answer is a fault, so that the audit still shows what it found. Raises NotAllowed."""
+    audit = HoldAudit(context, reads_history=reads_history)
+    try:
+        audit.add_up_holds()
+        if audit.may_find_held_money():
+            audit.compare_accounts()
+    except NotAllowed:
+        raise
+    except (BankError, OutOfTime) as error:
+        audit.findings.add_fault(f"the check of holds did not finish: {error}")
+    return audit.findings
+
+
+class HoldAudit:
+    """Invariant: `_held` and `_incoming` are the sums of the holds that the pages have covered, as of `_index`."""
+
+    def __init__(self, context: CommandContext, *, reads_history: bool) -> None:
+        self.findings = Findings(ended_holds=0 if reads_history else None)
+        self._context = context
+        self._index = 0  # of the last page
+        self._replay = Replay(self.findings) if reads_history else None
+        self._held: Counter[str] = Counter()  # by account, until it is compared
+        self._incoming: Counter[str] = Counter()
+
+    def add_up_holds(self) -> None:
+        after, more = "", True
+        while more:
+            page = self._context.bank.list_holds(
+                after=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
+            )
+            for row in self._rows_until(page.index):
+                is_covered = hold_id(row) <= after
+                if is_covered:
+                    self._add(row, change_of_held(row))
+                if self._replay:
+                    self._replay.add(row, is_covered=is_covered)
+            for hold in page.holds:
+                self._check_open(hold, page.index)
+                self._add(hold, hold.held)
+            after, more = page.next_after, bool(page.next_after)
+        if self._replay:
+            self._replay.find_unlisted()
+
+    def may_find_held_money(self) -> bool:
+        """Return whether the accounts must be listed. A bank without open holds needs only their sums."""
+        if self._held:
+            return True
+        found = self._context.bank.sum_balances(read=LINEARIZABLE, timeout_s=self._left_s())
+        self._catch_up(found.index, "")
+        if any(self._held.values()) or any(one.held or one.incoming for one in found.sums):
+            return True
+        self.findings.accounts = sum(one.accounts for one in found.sums)
+        return False
+
+    def compare_accounts(self) -> None:
+        after, more = "", True
+        while more:
+            page = self._context.bank.list_accounts(
+                after=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
+            )
+            self._catch_up(page.index, after)
+            for account in page.accounts:
+                self._compare(account, page.index)
+            after, more = page.next_after, bool(page.next_after)
+        for name in sorted({*+self._held, *+self._incoming}):
+            self.findings.add_fault(f"M8: {name} has open holds, and is not in the list of accounts")
+
+    def _catch_up(self, index: int, compared_until: str) -> None:
+        """Move the sums to this index, once all holds are listed. Accounts that are compared need none any more."""
+        for row in self._rows_until(index):
+            self._add(row, change_of_held(row), compared_until)
+
+    def _rows_until(self, index: int) -> Iterator[Transfer]:
+        """Yield the rows that have changed a hold since the last page, or before the first if the history is read."""
+        after, self._index = self._index, index
+        if after < index and (after or self._replay):
+            for change in Lookups(self._context, limit_s=HISTORY_S).changes(after, index, HOLD_KINDS):
+                if change.transfer is not None and change.transfer.ok:
+                    yield change.transfer
+
+    def _add(self, hold: Hold | Transfer, amount: int, compared_until: str = "") -> None:
+        if hold.source > compared_until:
+            self._held[hold.source] += amount
+        if hold.target > compared_until:
+            self._incoming[hold.target] += amount
+
+    def _check_open(self, hold: Hold, index: int) -> None:
+        self.findings.open_holds += 1
+        parts = hold.captured + hold.released + hold.expired + hold.held
+        if parts != hold.amount:
+            figures = f"reserved {money_of(hold, hold.amount)}, and its parts add up to {money_of(hold, parts)}"
+            self.findings.add_fault(f"M9: hold {hold.id} {figures} at index {index}")
+        elif hold.held <= 0 or hold.expired:
+            self.findings.add_fault(f"M9: hold {hold.id} has ended, and is listed as {hold.state} at index {index}")
+        elif self._replay:
+            self._replay.compare(hold, index)
+
+    def _compare(self, account: Account, index: int) -> None:
+        self.findings.accounts += 1
+        for name, side, sums in (("held", "from", self._held), ("incoming", "to", self._incoming)):
+            has, expected = getattr(account, name), sums.pop(account.account, 0)
+            if has != expected:
+                self.findings.add_fault(
+                    f"M8: {account.account} has {money_of(account, has)} {name} at index {index}, "
+                    f"and the open holds {side} it add up to {money_of(account, expected)}"
+                )
+
+    def _left_s(self) -> float:
+        return self._context.at_most_s(LOOK_UP_S)
+
+
+@attrs.define
+class Replayed:
+    """An open hold, as its rows have left it."""
+
+    source: str
+    target: str
+    expires_ns: int | None
+    held: int
+    is_covered: bool  # it was listed, or placed after the page of its id was read
+    captured: int = 0
+    released: int = 0
+
+
+class Replay:
+    """Follows every hold through the history, and compares those that stay open with the list."""
+
+    def __init__(self, findings: Findings) -> None:
+        self._findings = findings
+        self._open: dict[str, Replayed] = {}
+
+    def add(self, row: Transfer, *, is_covered: bool) -> None:
+        """Follow a row that took effect."""
+        if row.kind is LegKind.HOLD:
+            if row.held:
+                self._open[row.tx_id] = Replayed(row.source, row.target, row.expires_ns, row.held, is_covered)
+            return
+        hold = self._open.get(row.hold)
+        if fault := fault_of(row, hold):
+            name = f"{row.kind} {row.tx_id}" if row.tx_id else "an expiry"
+            self._findings.add_fault(f"M9: {name} at index {row.index} changes hold {row.hold}, {fault}")
+        if hold is None:
+            return
+        hold.held, hold.captured, hold.released = (
+            row.held or 0,
+            hold.captured + row.amount,
+            hold.released + (row.released or 0),
+        )
+        if not hold.held:
+            del self._open[row.hold]
+            self._findings.ended_holds = (self._findings.ended_holds or 0) + 1
+
+    def compare(self, listed: Hold, index: int) -> None:
+        hold = self._open.get(listed.id)
+        if hold is None:
+            self._findings.add_fault(f"M9: hold {listed.id} is listed at index {index}, and by its rows it is not open")
+            return
+        hold.is_covered = True
+        names = ("source", "target", "expires_ns", "held", "captured", "released")
+        if differ := [name for name in names if getattr(listed, name) != getattr(hold, name)]:
+            self._findings.add_fault(
+                f"M9: hold {listed.id} differs from its rows at index {index}: {', '.join(differ)}"
+            )
+
+    def find_unlisted(self) -> None:
+        for name, hold in self._open.items():
+            if not hold.is_covered:
+                self._findings.add_fault(f"M9: hold {name} is not listed, and by its rows it is open")
+
+
+def fault_of(row: Transfer, hold: Replayed | None) -> str:
+    """Return why this capture, release or expiry must not have taken effect, or ""."""
+    if hold is None:
+        return "which was not open"
+    if (row.source, row.target) != (hold.source, hold.target):
+        return "which has other accounts"
+    is_due = hold.expires_ns is not None and row.time_ns >= hold.expires_ns
+    if is_due != (row.kind is LegKind.EXPIRE):
+        return "which was due" if is_due else "which was not due"
+    parts = row.amount + (row.released or 0) + (row.held or 0)
+    if parts != hold.held:
+        return f"which held {money_of(row, hold.held)}, and it captures, releases and leaves {money_of(row, parts)}"
+    return ""
+
+
+def hold_id(row: Transfer) -> str:
+    return row.hold or row.tx_id
+
+
+def change_of_held(row: Transfer) -> int:
+    return (row.held or 0) if row.kind is LegKind.HOLD else -row.amount - (row.released or 0)

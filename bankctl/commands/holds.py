@@ -1,0 +1,156 @@
+"""`hold create`, `hold capture`, `hold release`, `hold list` and `hold show`.
+
+Each of the three writes is a transaction of one leg, and is printed as a transfer is.
+"""
+
+from collections.abc import Iterator, Mapping
+from itertools import chain
+from typing import Final
+
+import attrs
+
+from bankctl.causes import hold_fate
+from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
+from bankctl.commands import transactions
+from bankctl.commands.legs import TypedLeg, hold_not_found, make_legs
+from bankctl.commands.sending import before_sending
+from bankctl.commands.transfers import send_once
+from bankctl.outcomes import effect_on_hold, named_values, outcome, row_of
+from bankctl.printing.columns import (
+    CURRENCY,
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    TIME,
+    WORD,
+    Column,
+    Row,
+    currency_values,
+    money_in,
+    to_the_millisecond,
+)
+from bankctl.printing.output import Format, Listing, Record
+from bankctl.values import NO_EXPIRY
+from bankd.client import Hold, HoldsPage, Transfer
+from bankd.errors import Exit
+from bankd.types import HoldState, LegKind, ReadMode
+
+EXPIRY: Final = attrs.evolve(TIME, cell=lambda time_ns: to_the_millisecond(time_ns) if time_ns else NO_EXPIRY)
+HOLDS: Final = (
+    Column("id", EXACT_TEXT, "HOLD"),
+    Column("from", EXACT_TEXT),
+    Column("to", EXACT_TEXT),
+    Column("state", WORD),
+    Column("held", MONEY),
+    Column("expires_at", EXPIRY, "EXPIRES"),  # absent in JSON: never
+    Column("amount", MONEY, "RESERVED", aside=True),  # the sum of what is held, captured, released and expired
+    Column("captured", MONEY, aside=True),
+    Column("released", MONEY, aside=True),
+    Column("expired", MONEY, in_table=False),
+    Column("created_at", TIME, in_table=False),
+    Column("caller", EXACT_TEXT, aside=True, rare=True),
+    *CURRENCY,
+)
+SHOWN: Final = (*HOLDS, Column("index", INT))
+# The rows of one hold. CSV and JSON lines have no place for the hold itself, so there each row has its state.
+ROWS: Final = (*transactions.LEGS, Column("hold_state", WORD, in_table=False))
+FIGURES: Final = ("captured", "released", "expired", "held")
+MIXED_MOMENTS: Final = (
+    "the list is not of one moment, because the bank changed meanwhile: "
+    "it has every hold that stayed open, and may lack those that were placed or ended"
+)
+
+
+def create(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:
+    return send_leg(context, "hold create", TypedLeg(LegKind.HOLD, values), tx_id, label)
+
+
+def capture(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:
+    return send_leg(context, "hold capture", TypedLeg(LegKind.CAPTURE, values), tx_id, label)
+
+
+def release(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:
+    return send_leg(context, "hold release", TypedLeg(LegKind.RELEASE, values), tx_id, label)
+
+
+def send_leg(
+    context: CommandContext, command: str, typed: TypedLeg, tx_id: str | None, labels: Mapping[str, str]
+) -> Exit:
+    with before_sending(typed.kind, tx_id):
+        made = make_legs(context, command, [typed], tx_id)
+
+    def send(sent_id: str) -> Transfer:
+        done = transactions.try_legs(context, made, sent_id, labels=labels)
+        return attrs.evolve(done.legs[0], error=done.error)
+
+    return send_once(context, tx_id, send, typed.kind)
+
+
+def list_open(context: CommandContext, *, account: str | None, after: str, limit: int | None, read: ReadMode) -> Exit:
+    found = pages(context, account, after, limit, read)
+    first = next(found)
+    holds = chain.from_iterable(page.holds for page in chain([first], found))
+    never: Row = {"expires_at": 0} if context.printer.format in (Format.TEXT, Format.TABLE) else {}
+    rows = ({**row_of_hold(hold), **({} if hold.expires_ns else never)} for hold in holds)
+    context.printer.listing(Listing("holds", HOLDS, rows, is_wide=True))
+    return Exit.OK
+
+
+def pages(
+    context: CommandContext, account: str | None, after: str, limit: int | None, read: ReadMode
+) -> Iterator[HoldsPage]:
+    left, indexes = limit, set[int]()
+    while left is None or left > 0:
+        rows, timeout_s = min(left or PAGE_ROWS, PAGE_ROWS), context.at_most_s(LOOK_UP_S)
+        page = context.bank.list_holds(account=account, after=after, limit=rows, read=read, timeout_s=timeout_s)
+        if len(indexes) == 1 and page.index not in indexes:
+            context.printer.warn(MIXED_MOMENTS)
+        indexes.add(page.index)
+        yield page
+        if not page.next_after:
+            return
+        after, left = page.next_after, None if left is None else left - len(page.holds)
+
+
+def show(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
+    found = context.bank.get_hold(hold, read=read, timeout_s=context.left_s())
+    if found is None:
+        raise hold_not_found(context, hold, read)
+    row = {**row_of_hold(found), "index": found.index}
+    figures = [f"{name} {money_in(getattr(found, name), row)}" for name in FIGURES if getattr(found, name)]
+    amount = money_in(found.amount, row) if found.amount else effect_on_hold(found.rows[0])
+    what = f"hold {found.id}  {found.source} -> {found.target}  {amount}"
+    text = "\n".join(
+        [f"{what}   {found.state}   index {found.index}", "   ".join([f"it {hold_fate(found)}", *figures])]
+    )
+    printer, head = context.printer, Record(SHOWN, row, text)
+    state = None if printer.format is Format.JSON else found.state.value
+    rows = [{**row_of(one), "line": line_of(one), "hold_state": state} for one in found.rows]
+    if printer.format is Format.TABLE:
+        printer.record(head)
+        printer.raw("\n")
+    printer.listing(Listing("rows", ROWS, rows, lambda one: str(one["line"]), head, is_wide=True))
+    return Exit.REFUSED if found.state is HoldState.REFUSED else Exit.OK
+
+
+def line_of(done: Transfer) -> str:
+    """Return the line of one row of a hold."""
+    parts = [f"{done.kind:7}  {effect_on_hold(done)}", *([] if done.ok else [outcome(done)]), f"index {done.index}"]
+    parts += [f"id {done.tx_id}"] if done.tx_id else []
+    parts += named_values(transactions.SHARED, row_of(done))
+    return f"  {to_the_millisecond(done.time_ns)}  {'   '.join(parts)}"
+
+
+def row_of_hold(hold: Hold) -> Row:
+    return {
+        "id": hold.id,
+        "from": hold.source,
+        "to": hold.target,
+        "state": hold.state.value,
+        "amount": hold.amount,
+        **{name: getattr(hold, name) for name in FIGURES},
+        "created_at": hold.created_ns,
+        "expires_at": hold.expires_ns,
+        "caller": hold.caller or None,
+        **currency_values(hold.currency, hold.exponent),
+    }

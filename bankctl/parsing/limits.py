@@ -1,0 +1,70 @@
+"""Read the values of --velocity, such as out/day=1000.00, and apply them to the limits that an account has.
+
+`printing.limits` writes limits in the same way.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from bankctl.values import check_balance
+from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS, UTC_OFFSETS_MINUTES, Limit
+from bankd.money_text import SHOWN_CHARS_MAX
+
+_LIMIT: Final = (  # compiled on use, because every command loads this module
+    rf"(?P<direction>{'|'.join(DIRECTIONS)})/(?P<period>{'|'.join(PERIODS)})"
+    r"(?:@(?P<sign>[+-])(?P<hours>[0-9]{2}):(?P<minutes>[0-5][0-9]))?"
+    rf"=(?:{NO_LIMITS}|(?P<count_alone>[0-9]{{1,18}})x|(?P<amount>[0-9][^+x]*)(?:\+(?P<count>[0-9]{{1,18}})x)?)"
+)
+_FORMS: Final = "out/day=1000.00, in/week=20x, out/month=1000.00+20x, out/day@+09:00=1000.00, out/day=none or none"
+
+
+class TypedLimit(NamedTuple):
+    """A limit whose amount is still a text. Without an amount and a count, it removes the limit in its `place`."""
+
+    place: tuple[str, str]  # its direction and its period, which no two limits of an account share
+    amount: str | None
+    count_max: int | None
+    utc_offset_minutes: int
+
+
+class LimitChanges(NamedTuple):
+    """All values of --velocity. Unless `removes_others` is set, the limits that they do not name stay."""
+
+    named: tuple[TypedLimit, ...]
+    removes_others: bool
+
+    def applied_to(self, present: Iterable[Limit], read_amount: Callable[[str], int]) -> list[Limit]:
+        """Return all limits that the account has afterwards."""
+        limits = {} if self.removes_others else {(one.direction, one.period): one for one in present}
+        for place, amount, count, offset in self.named:
+            if amount is None and count is None:
+                limits.pop(place, None)
+            else:
+                limits[place] = Limit(*place, None if amount is None else read_amount(amount), count, offset)
+        return [*limits.values()]
+
+
+def parse_limit(text: str) -> TypedLimit | None:
+    """Return None for `none`, which stands for all limits. Raises ValueError."""
+    if text == NO_LIMITS:
+        return None
+    found = re.fullmatch(_LIMIT, text)
+    if found is None:
+        raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is not a limit: write it as {_FORMS}")
+    offset = (int(found["hours"] or 0) * 60 + int(found["minutes"] or 0)) * (-1 if found["sign"] == "-" else 1)
+    if offset not in UTC_OFFSETS_MINUTES:
+        raise ValueError("an offset from UTC is -12:00 to +14:00")
+    amount, count = found["amount"], found["count"] or found["count_alone"]
+    place = found["direction"], found["period"]
+    return TypedLimit(place, amount and check_balance(amount), int(count) if count else None, offset)
+
+
+def to_limit_changes(given: Sequence[TypedLimit | None]) -> LimitChanges | None:
+    """Return None if the flag is not given. Raises ValueError."""
+    named: dict[tuple[str, str], TypedLimit] = {}
+    for one in filter(None, given):
+        if named.setdefault(one.place, one) != one:
+            place = "/".join(one.place)
+            raise ValueError(f"{place} is given twice: write an amount and a count together, as {place}=1000.00+20x")
+    return LimitChanges(tuple(named.values()), None in given) if given else None

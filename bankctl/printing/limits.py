@@ -1,0 +1,46 @@
+"""Write velocity limits as --velocity takes them, and say how much of them is used.
+
+The amounts have the currency of the row. In JSON, a limit is the object that the Python client makes of it.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from bankctl.printing.columns import Kind, Row, decimal_in, money_in, to_the_millisecond
+from bankd.client.result_parts import use_json
+from bankd.core.velocity import NO_LIMITS, Limit, LimitUse
+
+
+def limit_text(limit: Limit, row: Row) -> str:
+    hours, minutes = divmod(abs(limit.utc_offset_minutes), 60)
+    offset = f"@{'-' if limit.utc_offset_minutes < 0 else '+'}{hours:02}:{minutes:02}" if hours or minutes else ""
+    figures = [] if limit.amount is None else [decimal_in(limit.amount, row)]
+    figures += [] if limit.count is None else [f"{limit.count}x"]
+    return f"{limit.direction}/{limit.period}{offset}={'+'.join(figures)}"
+
+
+def limits_text(limits: Sequence[Limit], row: Row) -> str:
+    return " ".join(limit_text(limit, row) for limit in limits) or NO_LIMITS
+
+
+def used_text(use: LimitUse, row: Row) -> str:
+    """Return what is used of the figures that the limit has, such as `950.00 and 3 payments`."""
+    used = [] if use.limit.amount is None else [money_in(use.amount, row)]
+    used += [] if use.limit.count is None else [f"{use.count} {'payment' if use.count == 1 else 'payments'}"]
+    return " and ".join(used)
+
+
+def use_text(use: LimitUse, row: Row) -> str:
+    return (
+        f"{limit_text(use.limit, row)} (used {used_text(use, row)}; starts again {to_the_millisecond(use.resets_ns)})"
+    )
+
+
+def _uses_text(uses: Sequence[LimitUse], row: Row) -> str:
+    """A cell has no room for what is used of each limit of an account."""
+    return limits_text([use.limit for use in uses], row)
+
+
+LIMITS: Final = Kind(json=lambda limits: [limit.to_dict() for limit in limits], cell=limits_text, takes_row=True)
+USE: Final = Kind(json=use_json, cell=use_text, takes_row=True)
+USES: Final = Kind(json=lambda uses: [*map(use_json, uses)], cell=_uses_text, takes_row=True)

@@ -1,0 +1,196 @@
+"""`batch` and `account import` with Parquet files: the results of CSV, and no guess at the units of an amount."""
+
+import sys
+from datetime import date, datetime
+from decimal import Decimal
+from importlib import import_module
+from io import BytesIO
+from math import inf, nan
+
+import pytest
+
+from bankd.client import NO_FLOOR, SyncBankClient, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.embedded import open_bank
+from bankd.errors import Exit
+from tests.bankctl.harness import bankctl
+
+PAIR = {"from": ["acct1", "acct1"], "to": ["acct2", "acct2"]}
+CSV = b"from,to,amount\nacct1,acct2,2.00\nacct1,acct2,11.00\n"
+long = pytest.mark.long  # pyarrow takes a second to load
+
+
+@pytest.fixture(autouse=True)
+def _newest_cluster(server):
+    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+
+
+@pytest.fixture
+def pa():
+    return import_module("pyarrow")
+
+
+def parquet(columns):
+    stream = BytesIO()
+    import_module("pyarrow.parquet").write_table(import_module("pyarrow").table(columns), stream)
+    return stream.getvalue()
+
+
+@long
+@pytest.mark.parametrize(
+    ("amounts", "flags"),
+    [
+        ([Decimal("2.00"), Decimal("11.00")], ""),
+        ([Decimal("2.000"), Decimal("11.000")], ""),
+        (["2,00", " 11"], ""),
+        ([2, 11], "--units major"),
+        ([2.0, 11.0], "--units major"),
+        ([200, 1100], "--units minor"),
+        ([200.0, 1100.0], "--units minor"),
+        ([Decimal(200), Decimal(1100)], "--units minor"),
+    ],
+)
+def test_amounts_of_each_type_give_the_ids_and_the_report_of_csv(ask, amounts, flags):
+    file = parquet(PAIR | {"amount": amounts})
+    for options in ("--dry-run", "--dry-run -o json"):
+        assert ask(f"batch - {flags} {options}", stdin=file) == ask(f"batch - --format csv {options}", stdin=CSV)
+    assert ask(f"batch - {flags}", stdin=file).err.startswith("2 rows: 1 committed, 1 refused: insufficient funds")
+    assert ask("batch - --format csv", stdin=CSV).err.startswith("2 rows: 1 already paid, 1 already refused")
+
+
+@long
+@pytest.mark.parametrize(
+    ("amounts", "flags", "said"),
+    [
+        ([2, 11], "", "does not say what the numbers in amount count"),
+        ([2.5, 11.0], "", "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"),
+        ([Decimal(2), Decimal(11)], "", "does not say what the numbers in amount count"),
+        ([1.0, 0.1 + 0.2], "--units major", "-:2: amount: the float 0.30000000000000004 may not be"),
+        ([1.0, 1e13], "--units major", "-:2: amount: the float"),
+        ([1.0, inf], "--units minor", "-:2: amount: the float inf"),
+        ([1.0, 12.5], "--units minor", "-:2: amount: must be a whole number of minor units"),
+        ([1.0, nan], "--units major", "-:2: amount: "),
+        ([1, None], "--units minor", "-:2: amount: "),
+        ([1, -1], "--units major", "-:2: amount: "),
+        ([Decimal("1.000"), Decimal("1.255")], "", "-:2: amount: "),
+        (["1", "1.250"], "", "-:2: amount: 1.250 is ambiguous"),
+        ([True, True], "--units minor", "-:2: amount: "),
+        ([True, True], "", "-:2: amount: "),
+    ],
+)
+def test_amount_that_is_not_certain_sends_nothing(ask, server, amounts, flags, said):
+    ran = ask(f"batch - {flags}", stdin=parquet(PAIR | {"amount": amounts}))
+    assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
+    assert said in ran.err
+
+
+@long
+def test_other_columns_give_what_csv_gives(ask, pa):
+    columns = {
+        "From": pa.array(["acct1", None, " acct1"]).dictionary_encode(),
+        "to": [b"acct2", None, b"acct2"],
+        "amount": [Decimal("0.29"), None, Decimal("1.10")],
+        "tx_id": ["", None, None],
+        "memo": ['café, "x"', None, None],
+        "reference": [nan, nan, nan],
+        "value_date": pa.array([datetime(2026, 11, 30), None, None], pa.timestamp("ns")),
+        "labels": pa.array([[("a", "b")], None, []], pa.map_(pa.string(), pa.string())),
+        "transaction": [1, None, 1],
+        "remarks": [[date(2026, 1, 1)], None, None],
+        "__index_level_0__": [7, 8, 9],
+    }
+    text = 'from,to,amount,memo,value_date,labels,transaction\nacct1,acct2,0.29,"café, ""x""",2026-11-30,a=b,1\n'
+    expected = ask("batch - --format csv --dry-run -o json", stdin=f"{text}acct1,acct2,1.10,,,,1\n".encode())
+    assert expected.exit is Exit.OK
+    assert ask("batch - --dry-run -o json --ignore remarks", stdin=parquet(columns)) == expected
+    assert "unknown column 'remarks'" in ask("batch -", stdin=parquet(columns)).err
+
+
+@long
+def test_decimals_are_those_of_the_accounts_currency(ask, server):
+    with SyncBankClient(server.address) as bank:
+        for code, exponent in (("JPY", 0), ("KWD", 3)):
+            bank.add_currency(code, exponent=exponent)
+            bank.submit([legs.open(f"{code}{number}", currency=code, floor=NO_FLOOR) for number in (1, 2)])
+        accounts = {"from": ["JPY1", "KWD1"], "to": ["JPY2", "KWD2"]}
+        assert ask("batch -", stdin=parquet(accounts | {"amount": [Decimal(1630), Decimal("1.255")]})).exit is Exit.OK
+        again = ask("batch - --units minor", stdin=parquet(accounts | {"amount": [1630, 1255]}))
+        assert again.err.startswith("2 rows: 2 already paid")
+        assert [bank.get_balance(name).balance for name in accounts["to"]] == [1630, 1255]
+
+
+@long
+def test_file_that_cannot_be_used_is_named(ask, server, pa, monkeypatch):
+    good = PAIR | {"amount": ["1", "2"]}
+    for content, said in (
+        (parquet(good)[:-20], "- cannot be read as Parquet"),
+        (CSV, "- cannot be read as Parquet"),
+        (parquet(good | {"amount": pa.array([1, 2], pa.float32())}), "floats of only 32 bits in amount"),
+        (parquet(good | {"to": [7, 8]}), "-:1: to: must be text, not 7"),
+        (parquet(good | {"to": [b"a", b"\xe9"]}), "-:2: to: "),
+        (parquet(PAIR), "-:1: amount is missing"),
+        (parquet(pa.table(good).append_column("to", [["a", "b"]])), "two columns with the same name"),
+    ):
+        ran = ask("batch - --format parquet", stdin=content)
+        assert (ran.exit, said in ran.err) == (Exit.USAGE, True), ran.err
+    monkeypatch.setattr("bankctl.batch.source.parquet_file.FILE_BYTES_MAX", 1000)
+    assert "cut it into several files" in ask("batch -", stdin=parquet({k: v * 50 for k, v in good.items()})).err
+    assert not server.batch_rows
+
+
+@long
+def test_accounts_are_those_of_csv(ask):
+    text = b"account,initial_balance,floor\nann,12.50,\nbob,0.00,-5\n"
+    file = parquet({"account": ["ann", "bob"], "initial_balance": [12.5, 0.0], "floor": [None, -5]})
+    assert "what the numbers in initial_balance count" in ask("account import -", stdin=file).err
+    assert ask("account import - --units major", stdin=file).err == "2 rows: 2 opened\n"
+    assert ask("account import - --format csv", stdin=text).err == "2 rows: 2 already opened\n"
+
+
+@long
+def test_export_copies_a_bank_in_minor_units_and_pays_nothing_where_it_came_from(tmp_path):
+    old, new, books = tmp_path / "old", tmp_path / "new", tmp_path / "books"
+    with open_bank(new) as bank:
+        bank.add_currency("JPY", exponent=0)
+    with open_bank(old) as bank:
+        bank.add_currency("JPY", exponent=0)
+        bank.create_account("ann ", initial_balance=1000)
+        bank.create_account("bob", labels={"tier": "gold"})
+        bank.submit([legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("yen", currency="JPY")])
+        bank.transfer("ann ", "bob", 250, tx_id="rent", memo="'@x", value_date="2026-11-30", labels={"a": "b"})
+        bank.try_transfer("bob", "ann ", 251)
+        bank.reverse("rent", amount=50)
+        bank.submit([legs.check("bob", balance_min=0), legs.transfer("ext", "yen", 1630, currency="JPY")])
+    assert bankctl("export", str(books), "--format", "parquet", "--data", str(old)).exit is Exit.OK
+    files = sorted(map(str, books.glob("history/*/*.parquet")))
+
+    def run(folder, *words):
+        return bankctl(*words, "--data", str(folder))
+
+    def shown(folder):
+        with open_bank(folder) as bank:
+            rows = [one for one in bank.iter_transfers() if one.ok]
+            accounts = [(one.account, one.balance, one.floor, one.labels) for one in bank.list_accounts().accounts]
+        return accounts, [(one.tx_id, one.amount, one.memo, one.reverses, one.value_date, one.labels) for one in rows]
+
+    before = shown(old)
+    opened = run(new, "account", "import", str(books / "accounts.parquet"), "--ignore", "balance")
+    assert (opened.exit, "no velocity limits" in opened.err) == (Exit.OK, True), opened.err
+    assert [run(new, "batch", file).exit for file in files] == [Exit.OK] * len(files)
+    assert sum(run(old, "batch", file).out.count("already paid") for file in files) >= 2
+    assert shown(new) == shown(old) == before
+    assert "integers of minor units" in run(new, "batch", files[0], "--units", "major").err
+    assert "name accounts.parquet" in run(new, "account", "import", files[0]).err
+
+
+def test_units_are_refused_for_other_formats(ask, server):
+    ran = ask("batch - --format csv --units minor", stdin=CSV)
+    assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
+    assert "--units is only for Parquet files" in ran.err
+
+
+def test_missing_extra_says_how_to_install_it(ask, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pyarrow", None)
+    monkeypatch.delitem(sys.modules, "bankctl.batch.source.parquet_file", raising=False)
+    ran = ask("batch - --format parquet", stdin=b"")
+    assert (ran.exit, "pip install 'bank-cluster[parquet]'" in ran.err) == (Exit.USAGE, True)
