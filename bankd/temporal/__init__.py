@@ -1,0 +1,28 @@
+"""Pay between several clusters, with Temporal as the coordinator (docs/several-clusters.md). All of it needs asyncio.
+
+`clusters` maps accounts to clusters, `steps` has what a payment does in the ledgers, and `reconciliation` compares
+these. Only `payments` knows Temporal, and it is imported when `Payments` is first used.
+"""
+
+from typing import TYPE_CHECKING
+
+from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.reconciliation import Reconciliation, Settlement, UnderWay, reconcile
+
+if TYPE_CHECKING:
+    from bankd.temporal.payments import Payments
+
+__all__ = ["Clusters", "Payment", "Payments", "Reconciliation", "Settlement", "UnderWay", "reconcile"]
+
+
+def __getattr__(name: str) -> object:
+    if name != "Payments":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    try:
+        from bankd.temporal.payments import Payments
+    except ModuleNotFoundError as error:
+        if (error.name or "").partition(".")[0] != "temporalio":
+            raise
+        message = "payments between clusters need the package temporalio (pip install 'bank-cluster[temporal]')"
+        raise ModuleNotFoundError(message, name="temporalio") from None
+    return Payments

@@ -1,0 +1,217 @@
+"""Run the steps of payments as Temporal workflows: start them, wait for them, and work on them.
+
+Temporal forgets a workflow some time after its end, and the ledgers forget nothing. So a repeated payment is a new run
+of its workflow, whose steps get their first answers. Temporal only repeats each step until it has an outcome.
+"""
+
+import asyncio
+import hashlib
+import json
+import logging
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any, Final
+
+from temporalio import activity, workflow
+from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
+from temporalio.common import RetryPolicy, WorkflowIDConflictPolicy, WorkflowIDReusePolicy
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
+from temporalio.service import RPCError
+from temporalio.worker import Worker
+
+from bankd.client import LINEARIZABLE, Transfer
+from bankd.client.core.arguments import money, seconds, text
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
+from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.steps import HOLD_CHANGED, Outcome, Step, run_step, settle
+from bankd.types import TransferStatus
+from bankd.wire.refusal_codec import to_error
+
+WORKFLOW: Final = "bankd.payment"
+ACTIVITY: Final = "bankd.step"
+STEP_TIMEOUT: Final = timedelta(seconds=10)  # after which another worker repeats the step of one that has died
+# The number of attempts has no limit. They add no events to the workflow's history, so it stays small.
+RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=0.5), maximum_interval=timedelta(seconds=30))
+PAUSE_S: Final = 0.5  # before a caller asks Temporal again
+
+log = logging.getLogger(__name__)
+
+
+# The sandbox would import this package and the client again for each payment. `settle` is deterministic without it.
+@workflow.defn(name=WORKFLOW, sandboxed=False)
+class PaymentWorkflow:
+    """One payment between two clusters. It completes if it is paid or refused, and fails if it needs an operator."""
+
+    @workflow.run
+    async def run(self, payment: dict[str, str]) -> Outcome:
+        async def run_activity(step: Step) -> Outcome:
+            outcome: Outcome = await workflow.execute_activity(
+                ACTIVITY,
+                args=[step, payment],
+                activity_id=step,
+                start_to_close_timeout=STEP_TIMEOUT,
+                retry_policy=RETRY,
+            )
+            return outcome
+
+        steps = asyncio.create_task(settle(run_activity))
+        while not steps.done():
+            with suppress(asyncio.CancelledError):  # A payment that stopped halfway would keep its hold forever.
+                await asyncio.shield(steps)
+        outcome = steps.result()
+        if (error := outcome.get("error")) and error["reason"] == HOLD_CHANGED:
+            raise ApplicationError(error["message"], outcome, type=HOLD_CHANGED, non_retryable=True)
+        return outcome
+
+
+class Payments:
+    """Payments between the accounts of `clusters`. `temporal` is a connected `temporalio.client.Client`.
+
+    All programs and workers that share a `task_queue` must mean the same clusters by the same names.
+    """
+
+    def __init__(self, temporal: Client, clusters: Clusters, *, task_queue: str = "bankd-payments") -> None:
+        self._temporal = temporal
+        self._clusters = clusters
+        self._task_queue = task_queue
+
+    async def pay(
+        self,
+        source: str,
+        target: str,
+        amount: int,
+        *,
+        tx_id: str,
+        currency: str,
+        memo: str = "",
+        reference: str = "",
+        timeout_s: float = 30.0,
+    ) -> Transfer:
+        """Move `amount` minor units from the account `source` to `target`, whichever clusters they are in.
+
+        Within one cluster this is a plain `transfer`. Between two it is a workflow, and the result has the index and
+        the time of the capture in the source's cluster. A payment takes effect at most once, however often it is sent.
+        `tx_id` has at most 100 bytes and no `#`, and is one of the ids of the source's cluster.
+
+        Raises:
+          TransferRefused: one of the clusters has refused it, and the source has its money. The id is used up.
+          IdConflict: the source's cluster has recorded the id with other fields. That first outcome stands.
+          InvalidArgument: an argument is invalid, or the clusters are not set up for it. The id stays unused.
+          OutcomeUnknown: it has not ended within `timeout_s`, and may go on. Call again with the same arguments.
+          BankError: another caller has captured or released its hold against the credit (reason "HOLD_CHANGED").
+        """
+        source, target, timeout_s = text("source", source), text("target", target), seconds("timeout_s", timeout_s)
+        names = self._clusters.cluster_of(source), self._clusters.cluster_of(target)
+        payment = Payment(
+            text("tx_id", tx_id), source, target, money("amount", amount), currency, *names, memo, reference
+        )
+        payment.validate()
+        if payment.source_cluster == payment.target_cluster:
+            return await self._clusters.banks[payment.source_cluster].transfer(
+                source,
+                target,
+                amount,
+                tx_id=tx_id,
+                currency=currency,
+                memo=memo,
+                reference=reference,
+                timeout_s=timeout_s,
+            )
+        outcome = await self._wait_outcome(payment, timeout_s)
+        if error := outcome.get("error"):
+            ids = error["metadata"] | {"client_tx_id": payment.tx_id}
+            raise to_error(Refusal(Code[error["code"]], error["reason"], error["message"], metadata=ids))
+        return Transfer(
+            *(payment.tx_id, source, target, payment.amount, TransferStatus.COMMITTED_OK),
+            *(int(outcome["index"]), int(outcome["time_ns"])),
+            memo=memo,
+            reference=reference,
+            repeated=outcome["repeated"],
+            currency=currency,
+            exponent=outcome["exponent"],
+        )
+
+    async def run_worker(self, *, resume_every_s: float = 60.0, **options: Any) -> None:
+        """Run the steps of payments until this task is cancelled. Any number of workers may run, and die at any time.
+
+        At its start and then every `resume_every_s` seconds, it starts the workflow of each open hold again, unless
+        that is running. So a payment also ends if it was terminated or Temporal has lost it, and its caller is gone.
+        `options` are passed to `temporalio.worker.Worker`.
+        """
+        if seconds("resume_every_s", resume_every_s) <= 0:
+            raise ValueError(f"resume_every_s must be more than 0, not {resume_every_s}")
+        worker = Worker(
+            self._temporal, task_queue=self._task_queue, workflows=[PaymentWorkflow], activities=[self._step], **options
+        )
+        async with worker:
+            while True:
+                await asyncio.gather(*map(self._resume, self._clusters.banks))
+                await asyncio.sleep(resume_every_s)
+
+    @activity.defn(name=ACTIVITY)
+    async def _step(self, step: Step, payment: dict[str, str]) -> Outcome:
+        try:
+            return await run_step(self._clusters, step, Payment.from_dict(payment))
+        except BankError as error:
+            log.warning("the %s of payment %s will be repeated: %s", step, payment["tx_id"], error)
+            # Temporal logs a traceback and counts a failure, unless the error is benign. An outage passes by itself.
+            category = ApplicationErrorCategory.BENIGN if error.retryable else ApplicationErrorCategory.UNSPECIFIED
+            raise ApplicationError(str(error), type=error.reason, category=category) from None
+
+    async def _resume(self, name: str) -> None:
+        bank = self._clusters.banks[name]
+        try:
+            for account in [one async for one in self._clusters.iter_settlements(name) if one.incoming]:
+                async for listed in bank.iter_holds(account.account, read=LINEARIZABLE):
+                    hold = await bank.get_hold(listed.id)
+                    if (
+                        hold
+                        and hold.held
+                        and hold.target == account.account
+                        and (payment := Payment.of_hold(hold, name))
+                    ):
+                        await self._start(payment)
+        except (BankError, RPCError) as error:
+            log.warning("cannot resume the payments of cluster %s, and will try again: %s", name, error)
+
+    async def _start(self, payment: Payment) -> WorkflowHandle[Any, Outcome]:
+        return await self._temporal.start_workflow(
+            WORKFLOW,
+            payment.to_dict(),
+            id=self._workflow_id(payment),
+            task_queue=self._task_queue,
+            id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
+            id_reuse_policy=WorkflowIDReusePolicy.ALLOW_DUPLICATE,
+        )
+
+    async def _wait_outcome(self, payment: Payment, timeout_s: float) -> Outcome:
+        """Start the workflow or join it, and start it again whenever it ends without an outcome."""
+        workflow_id, is_first = self._workflow_id(payment), True
+        advice = f"is a worker running? See: temporal workflow describe -w {workflow_id!r}"
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while True:
+                    try:
+                        outcome = await (await self._start(payment)).result()
+                        return outcome if is_first else outcome | {"repeated": False}
+                    except WorkflowFailureError as error:
+                        if isinstance(error.cause, ApplicationError) and error.cause.type == HOLD_CHANGED:
+                            return dict(error.cause.details[0])
+                    except RPCError as error:
+                        advice = f"Temporal's last error was: {error}"
+                    is_first = False
+                    await asyncio.sleep(PAUSE_S)
+        message = (
+            f"payment {payment.tx_id} has not ended within {timeout_s:g} s; send it again with the same id ({advice})"
+        )
+        ids = {"client_tx_id": payment.tx_id, "workflow_id": workflow_id}
+        raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, metadata=ids))
+
+    def _workflow_id(self, payment: Payment) -> str:
+        """Return the id of a payment's workflow. It ends with a hash of all fields and of the task queue.
+
+        Otherwise a call with another amount, or for other clusters of the same names, would join the running workflow
+        and take that outcome for its own. With a workflow of its own, the ledgers answer it.
+        """
+        digest = hashlib.sha256(json.dumps([self._task_queue, payment.to_dict()], sort_keys=True).encode()).hexdigest()
+        return f"{payment.source_cluster}/{payment.tx_id}/{digest[:24]}"

@@ -1,0 +1,139 @@
+"""Check that the settlement accounts of each pair of clusters cancel out, except for payments under way.
+
+Two clusters have no common moment, so the two balances are read one after the other while payments flow. Each balance
+has its log index, and a payment counts in it if its row there is not later. Some payments count in only one balance:
+
+- The credit counts, and the capture does not. The hold was placed before the credit. So it is still open when the holds
+  are listed after both balances, or its capture is among the rows that have followed the balance by the end of that.
+- The capture counts, and the credit does not. The credit came before the capture, so it is among the rows that have
+  followed its balance.
+
+These payments are looked up in both ledgers. What they do not explain is a real difference.
+"""
+
+import asyncio
+from datetime import datetime
+from typing import Final
+
+import attrs
+
+from bankd.client import LINEARIZABLE, Account
+from bankd.temporal.clusters import Clusters, Payment, credit_id, parse_settlement_account, settlement_account
+from bankd.temporal.steps import Step
+from bankd.types import LegKind
+
+LOOKUPS_MAX: Final = 200  # at the same time
+
+
+@attrs.frozen
+class UnderWay:
+    """A payment whose hold has been open `since` this time. Its next `step` is "credit", "capture" or "release"."""
+
+    payment: Payment
+    step: Step
+    since: datetime
+
+
+@attrs.frozen
+class Settlement:
+    """The `balances` of the settlement accounts that two `clusters` have for each other, in minor units.
+
+    `in_transit` is what payments had taken from one account and not yet added to the other when these were read.
+    """
+
+    clusters: tuple[str, str]
+    currency: str
+    balances: tuple[int, int]
+    in_transit: int
+
+    @property
+    def difference(self) -> int:
+        """What no payment explains. Above 0, more was taken from payers than was paid out, and below 0 less."""
+        return sum(self.balances) + self.in_transit
+
+
+@attrs.frozen
+class Reconciliation:
+    """A settlement for each pair of clusters and each currency, and the payments under way, the oldest first."""
+
+    settlements: tuple[Settlement, ...]
+    under_way: tuple[UnderWay, ...]
+
+    @property
+    def ok(self) -> bool:
+        """Whether no settlement has a difference."""
+        return not any(settlement.difference for settlement in self.settlements)
+
+
+async def reconcile(clusters: Clusters) -> Reconciliation:
+    """Compare the settlement accounts of all clusters. It only reads the ledgers, and payments may flow meanwhile.
+
+    Raises:
+      BankError: a cluster did not answer.
+    """
+    pairs = set()
+    for name in clusters.banks:
+        async for account in clusters.iter_settlements(name):
+            peer, currency = parse_settlement_account(account.account)
+            pairs.add((min(name, peer), max(name, peer), currency))
+    found = [await _reconcile_pair(clusters, *pair) for pair in sorted(pairs)]
+    under_way = sorted((one for _, some in found for one in some), key=lambda one: one.since)
+    return Reconciliation(tuple(settlement for settlement, _ in found), tuple(under_way))
+
+
+async def _reconcile_pair(clusters: Clusters, one: str, other: str, currency: str) -> tuple[Settlement, list[UnderWay]]:
+    sides = ((one, other), (other, one))
+    accounts = {name: await clusters.settlement(name, peer, currency) for name, peer in sides}
+    indexes = {name: account.index if account else 0 for name, account in accounts.items()}
+    candidates: set[tuple[str, str, str]] = set()
+    for name, peer in sides:
+        if account := accounts[name]:
+            candidates |= await _candidates(clusters, name, peer, account)
+    found, waiting = [], sorted(candidates)
+    for first in range(0, len(waiting), LOOKUPS_MAX):
+        some = waiting[first : first + LOOKUPS_MAX]
+        found += await asyncio.gather(*(_look_up(clusters, *ids, currency, indexes) for ids in some))
+    ours, theirs = (account.balance if account else 0 for account in accounts.values())
+    settlement = Settlement((one, other), currency, (ours, theirs), sum(amount for amount, _ in found))
+    return settlement, [under_way for _, under_way in found if under_way]
+
+
+async def _candidates(clusters: Clusters, name: str, peer: str, account: Account) -> set[tuple[str, str, str]]:
+    """Return the source's cluster, the target's cluster and the id of each payment that may count in one balance."""
+    bank, suffix = clusters.banks[name], credit_id("", peer)
+    found = {(name, peer, hold.id) async for hold in bank.iter_holds(account.account, read=LINEARIZABLE)}
+    after: str | int = account.index
+    while True:
+        page = await bank.list_changes(account.account, after=after, limit=1000, read=LINEARIZABLE)
+        for row in (change.transfer for change in page.changes if change.transfer):
+            if row.hold:
+                found.add((name, peer, row.hold))
+            elif row.tx_id.endswith(suffix) and row.tx_id != suffix:
+                found.add((peer, name, row.tx_id.removesuffix(suffix)))
+        if not page.more:
+            return found
+        after = page.position
+
+
+async def _look_up(
+    clusters: Clusters, source: str, target: str, tx_id: str, currency: str, indexes: dict[str, int]
+) -> tuple[int, UnderWay | None]:
+    """Return what a payment had in transit at the two log indexes, and its step if it is still under way."""
+    hold = await clusters.banks[source].get_hold(tx_id)
+    if hold is None or hold.target != settlement_account(target, currency):
+        return 0, None
+    if (payment := Payment.of_hold(hold, source)) is None:
+        return 0, None
+    recorded = await clusters.banks[target].get_transaction(credit_id(tx_id, source))
+    credit = recorded.legs[0] if recorded else None
+    expected = (settlement_account(source, currency), payment.target, payment.amount)
+    step: Step = "credit"
+    in_transit = 0
+    if credit and (credit.source, credit.target, credit.amount) == expected:
+        step = "capture" if credit.ok else "release"
+        if credit.ok:
+            captures = [row for row in hold.rows if row.kind is LegKind.CAPTURE and row.index <= indexes[source]]
+            credited = payment.amount if credit.index <= indexes[target] else 0
+            # What another caller has released will never arrive, so it is not in transit.
+            in_transit = credited - sum(row.amount for row in captures) - hold.released
+    return in_transit, UnderWay(payment, step, hold.created_at) if hold.held else None

@@ -1,0 +1,188 @@
+"""Make a payment between two clusters in three steps, each of which can be repeated at any time.
+
+| step | cluster | id | what it does |
+|---|---|---|---|
+| hold | source | `ID` | reserves the money for the settlement account, without expiry |
+| credit | target | `ID#credit-SOURCE` | pays the target from the settlement account there |
+| capture | source | `ID#capture-1` | after the credit: moves the money to the settlement account |
+| release | source | `ID#release-1` | after a refused credit: gives the money back |
+
+The target's ledger decides the payment, by what it records under the credit's id. It remembers that forever, so every
+run of a payment comes to the same end, even two runs at the same time. The coordinator only keeps the steps going.
+
+A step returns an outcome that is final, or raises and must then be repeated. An id conflict at the target, a missing
+right and a lost answer all leave open whether the credit took effect, so none of them leads to a release.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, Literal
+
+from bankd.client import BankClient, Hold, Leg, Transaction, Transfer, legs
+from bankd.errors import (
+    BankError,
+    Code,
+    HoldNotFound,
+    HoldNotOpen,
+    IdConflict,
+    InvalidArgument,
+    Refusal,
+    TransferRefused,
+)
+from bankd.temporal.clusters import Clusters, Payment, credit_id, settlement_account
+
+HOLD_CHANGED: Final = "HOLD_CHANGED"
+
+Step = Literal["hold", "credit", "capture", "release"]
+Outcome = dict[str, Any]  # It is JSON, and has an "error" if the payment has failed.
+
+
+async def settle(run: Callable[[Step], Awaitable[Outcome]]) -> Outcome:
+    """Take a payment through its steps. `run` repeats a step until it has an outcome.
+
+    This is the code of the workflow. Temporal replays it, so it must stay deterministic, and a change of the order of
+    the steps needs a new name for the workflow.
+    """
+    held = await run("hold")
+    if "error" in held:
+        return held
+    credited = await run("credit")
+    if "error" in credited:
+        return credited | await run("release")
+    return held | await run("capture")
+
+
+async def run_step(clusters: Clusters, step: Step, payment: Payment) -> Outcome:
+    """Try a step once. Raises BankError if it must be repeated."""
+    for name in (payment.source_cluster, payment.target_cluster):
+        if name not in clusters.banks:  # Another worker may have a newer map.
+            message = f"this worker has no client of the cluster {name!r} (add it to the worker's Clusters)"
+            raise BankError(Refusal(Code.FAILED_PRECONDITION, "NO_CLUSTER", message))
+    match step:
+        case "hold":
+            return await _hold(clusters, payment)
+        case "credit":
+            return await _credit(clusters, payment)
+        case _:
+            return await _end_hold(clusters.banks[payment.source_cluster], step, payment)
+
+
+async def _hold(clusters: Clusters, payment: Payment) -> Outcome:
+    """Reserve the money. The hold has the payment's own id, so it conflicts with a transfer that has used this id."""
+    bank, currency = clusters.banks[payment.source_cluster], payment.currency
+    settlement = settlement_account(payment.target_cluster, currency)
+    try:
+        payment.validate()
+        exponent = await clusters.shared_exponent(payment.source_cluster, payment.target_cluster, currency)
+        leg = legs.hold(payment.source, settlement, payment.amount, currency=currency, expires_in=legs.NEVER)
+        done = await _submit(bank, leg, payment.tx_id, payment)
+    except (TransferRefused, IdConflict) as error:
+        return _failed(error)
+    except InvalidArgument as error:
+        # The error tells the caller that nothing has happened, but an earlier run may have paid the target.
+        if (hold := await bank.get_hold(payment.tx_id)) and Payment.of_hold(hold, payment.source_cluster) == payment:
+            raise
+        return _failed(error)
+    return {"exponent": exponent, "repeated": done.repeated and not (await _get_hold(bank, payment)).held}
+
+
+async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
+    """Pay the target. Its rules apply, so this is not forced."""
+    bank, tx_id = clusters.banks[payment.target_cluster], credit_id(payment.tx_id, payment.source_cluster)
+    settlement = settlement_account(payment.source_cluster, payment.currency)
+    # A repeated hold gets its first answer even after a release, so only a read shows that the money is still there.
+    hold = await _get_hold(clusters.banks[payment.source_cluster], payment)
+    if hold.released and await _block(bank, settlement, tx_id):
+        message = f"the hold of payment {payment.tx_id} was released before the credit, so nothing was paid"
+        return _failed(HoldNotOpen(_refusal("HOLD_NOT_OPEN", message, payment)))
+    leg = legs.transfer(settlement, payment.target, payment.amount, currency=payment.currency)
+    try:
+        await _submit(bank, leg, tx_id, payment)
+    except TransferRefused as error:
+        return _failed(error)
+    return {}
+
+
+async def _block(bank: BankClient, settlement: str, tx_id: str) -> bool:
+    """Record a refusal under the credit's id, since a credit may still be on its way. Return False if it came first."""
+    try:
+        await bank.submit([legs.check(settlement, available_max=-1)], tx_id=tx_id, memo="the hold was released")
+    except IdConflict:
+        return False
+    except TransferRefused:
+        return True
+    raise AssertionError("what is available is never negative (K31)")
+
+
+async def _end_hold(bank: BankClient, step: Step, payment: Payment) -> Outcome:
+    """Capture or release the hold, and make sure that it has ended as the credit demands."""
+    try:
+        # The first attempt names the amount, so its success proves that the hold was whole.
+        return _ended(await _attempt(bank, step, payment, 1, payment.amount))
+    except (TransferRefused, IdConflict):
+        hold = await _get_hold(bank, payment)
+    if hold.held:
+        # A hold ends once, so attempts under different ids cannot both take effect.
+        await _attempt(bank, step, payment, await _unused_attempt(bank, step, payment), None)
+        hold = await _get_hold(bank, payment)
+    if step == "capture" and hold.released:
+        what = f"its target was paid, but {hold.released} of its hold was released"
+        repair = f"from {hold.source} to {hold.target}"
+    elif step == "release" and hold.captured:
+        what = f"its target was not paid, but {hold.captured} of its hold was captured"
+        repair = f"from {hold.target} to {hold.source}"
+    else:
+        return _ended(hold.rows[-1])
+    advice = f"minor units; transfer that much {repair} in cluster {payment.source_cluster}, unless that was done"
+    message = f"another caller has changed payment {payment.tx_id}: {what} ({advice})"
+    return _failed(BankError(_refusal(HOLD_CHANGED, message, payment)))
+
+
+async def _attempt(bank: BankClient, step: Step, payment: Payment, number: int, amount: int | None) -> Transfer:
+    source, currency = payment.source, payment.currency
+    target = settlement_account(payment.target_cluster, currency)
+    if step == "capture":  # The source may be frozen by now, and the target has the money already.
+        leg = legs.capture(payment.tx_id, amount, source=source, target=target, currency=currency, force=True)
+    else:
+        leg = legs.release(payment.tx_id, amount, source=source, target=target, currency=currency)
+    return (await _submit(bank, leg, _attempt_id(step, payment, number), payment)).legs[0]
+
+
+async def _unused_attempt(bank: BankClient, step: Step, payment: Payment) -> int:
+    """Find the next attempt's number by bisection. Only the ledger knows it after a workflow was started again."""
+    used, unused = 1, None
+    while unused != used + 1:
+        number = 2 * used if unused is None else (used + unused) // 2
+        if await bank.get_transaction(_attempt_id(step, payment, number)) is None:
+            unused = number
+        else:
+            used = number
+    return used + 1
+
+
+def _attempt_id(step: Step, payment: Payment, number: int) -> str:
+    return f"{payment.tx_id}#{step}-{number}"
+
+
+async def _submit(bank: BankClient, leg: Leg, tx_id: str, payment: Payment) -> Transaction:
+    return await bank.submit([leg], tx_id=tx_id, memo=payment.memo, reference=payment.reference, labels=payment.labels)
+
+
+async def _get_hold(bank: BankClient, payment: Payment) -> Hold:
+    if (hold := await bank.get_hold(payment.tx_id)) is None:
+        advice = "if it was restored from a backup, terminate the workflow, and send the payment again"
+        message = f"cluster {payment.source_cluster} has no hold {payment.tx_id} ({advice})"
+        raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message))
+    return hold
+
+
+def _refusal(reason: str, message: str, payment: Payment) -> Refusal:
+    ids = {"client_tx_id": payment.tx_id, "hold": payment.tx_id}
+    return Refusal(Code.FAILED_PRECONDITION, reason, message, metadata=ids)
+
+
+def _failed(error: BankError) -> Outcome:
+    return {"error": error.to_dict()}
+
+
+def _ended(row: Transfer) -> Outcome:
+    return {"index": str(row.index), "time_ns": str(row.time_ns)}
