@@ -6,6 +6,7 @@ rests on the pure part: no clock, no randomness, no environment, no scheduler ca
 """
 
 import ast
+import re
 from collections import Counter
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -16,19 +17,24 @@ ROOT = Path(__file__).resolve().parent.parent
 
 VALUES = frozenset(
     {"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.labels", "core.versions"}
-)
+) | {"core.days", "core.velocity"}
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset({"json_result"}),
     "address": frozenset(),
     "units": frozenset({"types"}),
+    "money_text": frozenset({"types", "units"}),
+    "money": VALUES | {"client.core.arguments", "money_text"},
     "json_result": frozenset(),
-    "errors": frozenset({"json_result"}),
+    "errors": frozenset({"core.velocity", "json_result", "node_errors"}),
+    "node_errors": frozenset(),
     "status": frozenset({"json_result", "types"}),
     "cluster_view": VALUES,
-    "core.columns": frozenset({"types"}),
+    "core.columns": frozenset({"core.velocity", "types"}),
+    "core.days": frozenset(),
+    "core.velocity": frozenset({"core.days", "json_result", "types", "units"}),
     "core.labels": frozenset({"types"}),
-    "core.versions": frozenset({"core.columns"}),
+    "core.versions": frozenset({"core.columns", "types"}),
     "core.ledger": VALUES,
     "core.raft": VALUES,
     "core.gossip": VALUES,
@@ -87,7 +93,12 @@ MAY_IMPORT = {
         "tracing",
         "wire",
     },
+    "embedded": VALUES | {"client", "config", "core.replica", "node", "process", "snapshot", "storage"},
+    "testing": VALUES
+    | CORE
+    | {"auth", "client", "config", "node", "process", "simulator.world", "snapshot", "storage", "wire"},
     "demo": VALUES | {"commandline", "config", "client", "temporary"},
+    "temporal": VALUES | {"client", "core.ledger.validation", "wire.refusal_codec"},
     "local": frozenset({"demo"}),
     "provision": VALUES | {"auth", "commandline", "config", "file_errors", "temporary", "tls", "wire"},
     "offline": VALUES
@@ -103,6 +114,7 @@ MAY_IMPORT = {
         "temporary",
         "wire",
     },
+    "export": VALUES | {"client", "core.ledger", "os_files", "snapshot", "storage", "wire"},
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
@@ -140,6 +152,10 @@ MAY_IMPORT = {
         "cluster_view",
         "commandline",
         "core.ledger.validation",
+        "embedded",
+        "export",
+        "file_errors",
+        "money_text",
         "os_files",
         "snapshot",
         "temporary",
@@ -151,7 +167,7 @@ MAY_IMPORT = {
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
     "bankd.client": ("drivers", "core"),
-    "bankd.node": ("grpc", "serve", "monitor", "tasks", "driver", "peers", "admission", "io"),
+    "bankd.node": ("grpc", "serve", "folder", "monitor", "tasks", "driver", "peers", "admission", "io"),
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),
     "bankd.simulator.world.judges": ("judges", "consensus", "state"),
@@ -160,18 +176,28 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns", "core.labels", "driver"}
+    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors"}
     | CORE
 )
 PURE_MODULES = frozenset({
     "__future__", "abc", "array", "attrs", "bisect", "collections", "enum", "fastcrc", "functools", "hashlib",
     "heapq", "itertools", "math", "operator", "re", "struct", "textwrap", "types", "typing", "unicodedata", "zlib",
 })  # fmt: skip
-ALSO_PURE = {"simulator.world": {"pathlib"}, "auth": {"base64", "tomllib"}}  # the simulated disk knows paths as names
+# The simulated disk knows paths as names, and the judges use the calendar of `datetime`, but not its clock.
+# A result of the clients in core.velocity only names the type `datetime`.
+ALSO_PURE = {"simulator.world": {"pathlib", "datetime"}, "core.velocity": {"datetime"}, "auth": {"base64", "tomllib"}}
 IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval", "__import__"})
 EXCUSED = {
     "bankd/core/ledger/state/transfer_index.py": {"hash"}
 }  # picks a shard of a look-up table, whose order has no effect
+# The ledger may compute with numpy in these modules, with these names only: numpy also has random numbers, a clock,
+# files, and floats, whose sums depend on the processor.
+WITH_NUMPY = ("bankd/core/ledger/state/account_arrays.py", "bankd/core/ledger/state/number_cache.py")
+NUMPY_NAMES = frozenset({
+    "add", "array", "asarray", "bytes_", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8", "uint32",
+    "uint64", "zeros",
+})  # fmt: skip
+NUMPY_IMPORTS = "import numpy as np\nimport numpy.typing as npt\n"
 FORBIDDEN_MODULES = {
     "config": {"os", "trio"},
     "snapshot": {"time", "threading", "trio"},
@@ -239,7 +265,11 @@ def modules():
 def test_module_keeps_to_its_layer(unit, file):
     package = ".".join(file.relative_to(ROOT).parent.parts)
     excused = EXCUSED.get(str(file.relative_to(ROOT)), ())
-    assert violations(unit, package, file.read_text(), excused) == []
+    source = file.read_text()
+    if str(file.relative_to(ROOT)) in WITH_NUMPY:
+        source = source.replace(NUMPY_IMPORTS, "")
+        assert set(re.findall(r"\bnp\b\.?(\w*)", source)) <= NUMPY_NAMES
+    assert violations(unit, package, source, excused) == []
 
 
 @pytest.mark.parametrize(("package", "order"), FOLDERS.items())
@@ -301,6 +331,7 @@ def test_no_folder_of_the_program_has_many_files():
 
 PLANTED = [
     ("core.ledger", "import time", "imports time"),
+    ("core.ledger", "import numpy as np", "imports numpy"),
     ("core.ledger", "from os import urandom", "imports os.urandom"),
     ("core.ledger", "def f():\n    import random", "imports random"),
     ("core.ledger", "async def apply(): ...", "line 1: async code"),

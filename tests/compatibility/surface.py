@@ -25,6 +25,7 @@ from google.protobuf.descriptor import FieldDescriptor
 
 LIST = Path(__file__).with_name("surface.txt")
 MODULES = ("bankd.client", "bankd.errors", "bankd.local", "bankd.status", "bankd.types")
+ALSO_OFFERS = {"bankd.errors": "bankd.node_errors"}  # a module, and another one whose names count as its own
 FIELD_TYPES = {number: name[5:].lower() for name, number in vars(FieldDescriptor).items() if name.startswith("TYPE_")}
 PROTOS = ("bank", "cluster", "entry", "gossip", "ledger", "raft", "snapshot", "storage", "wire")
 
@@ -52,7 +53,7 @@ def python():
             name
             for name, value in vars(module).items()
             if name[0] != "_"
-            and getattr(value, "__module__", module_name) == module_name
+            and getattr(value, "__module__", module_name) in (module_name, ALSO_OFFERS.get(module_name))
             and not inspect.ismodule(value)
         ]
         for name in public:

@@ -20,10 +20,22 @@ from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.offline.restore import INDEX_STEP
 from bankd.snapshot.backup_history import BackupHistory
 from bankd.snapshot.files import open_snapshot
+from bankd.testing.world.world import Settings, address_of
 from bankd.types import TransferStatus
-from tests.compatibility.write_data import DATA, shown, shown_legs, shown_settings, transactions
-from tests.in_process.harness.world import Settings, World, address_of, run
-from tests.snapshot.shop import shop
+from tests.compatibility.write_data import (
+    BACKUPS,
+    DATA,
+    shown,
+    shown_hold,
+    shown_hold_legs,
+    shown_legs,
+    shown_reserved,
+    shown_settings,
+    transactions,
+    transactions_with_holds,
+    transactions_with_periods,
+)
+from tests.in_process.harness.world import World, run
 from tests.snapshot.test_history import StoredFiles
 
 N1, N2, N3 = NODES = ("n1", "n2", "n3")
@@ -86,6 +98,18 @@ async def has_everything(bank, stored):
         assert shown_settings((await bank.list_accounts(limit=1000)).accounts) == holds["settings"]
         assert all(one.repeated for one in await bank.submit_many(transactions()))
         for tx_id, legs in holds["transactions"].items():
+            assert shown_legs(await bank.get_transaction(tx_id)) == legs
+    if "holds" in holds:
+        assert all(one.repeated for one in await bank.submit_many(transactions_with_holds()))
+        assert shown_reserved((await bank.list_accounts(limit=1000)).accounts) == holds["reserved"]
+        for tx_id, legs in holds["of holds"].items():
+            assert shown_hold_legs(await bank.get_transaction(tx_id)) == legs
+        for hold_id, hold in holds["holds"].items():
+            assert shown_hold(await bank.get_hold(hold_id)) == hold
+    if "periods" in holds:
+        assert all(one.repeated for one in await bank.submit_many(transactions_with_periods()))
+        assert [period.to_dict() for period in await bank.list_closed_periods()] == holds["periods"]
+        for tx_id, legs in holds["of periods"].items():
             assert shown_legs(await bank.get_transaction(tx_id)) == legs
 
 
@@ -161,6 +185,7 @@ def test_node_that_was_down_gets_a_snapshot_that_was_stored_by_another(stored):
     open_stored(stored, scenario)
 
 
+@pytest.mark.long
 def test_raise_of_the_cluster_version_changes_nothing_that_is_stored(stored):
     """Not even when its transfers and requests have moved to history files."""
 
@@ -199,12 +224,13 @@ def test_backup_with_history_files_is_sound(version, files, capsys):
     )
 
 
-def test_backup_with_transactions_and_history_files_of_both_formats_is_sound():
-    """It has files of 8 rows, and the bank of tests/snapshot/shop.py. This program must write the same files."""
-    path, files = DATA.with_name("backups") / "version-7.snap", StoredFiles()
+@pytest.mark.parametrize(("version", "later_files"), [(7, 8), (8, 7)])
+def test_backup_with_transactions_and_history_files_of_both_formats_is_sound(version, later_files):
+    """They have files of 8 rows, and the banks of shop.py and hotel.py. This program must write the same files."""
+    path, files = DATA.with_name("backups") / f"version-{version}.snap", StoredFiles()
     assert main(["verify", str(path)]) == Exit.OK
     with closing(open_snapshot(path)) as backup, closing(BackupHistory(backup)) as history:
         formats = [history.reader(file).format for file in of_kind(backup.header.files, RowKind.TRANSFERS)]
-    assert formats == [1] + [2] * 8
-    ledger = shop().ledger
+    assert formats == [1] + [2] * later_files
+    ledger = BACKUPS[str(version)]()
     assert (backup.header.digest, backup.header.files) == (ledger.digest, files.take(ledger.freeze()).files)

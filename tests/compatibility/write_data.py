@@ -14,15 +14,16 @@ import sys
 import tarfile
 import time
 from contextlib import suppress
-from datetime import date
+from datetime import date, timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import trio
 
-from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
+from bankd.client import NEVER, NO_FLOOR, Limit, TransactionRequest, TransferRequest, legs
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
+from bankd.testing.world.world import CLUSTER
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import FrameKind
 from bankd.wire.hello import Hello, PeerRole, encode_hello
@@ -30,13 +31,15 @@ from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag
 from tests.compatibility.program import TODAY, unpack
 from tests.in_process.harness.caller import Caller
-from tests.in_process.harness.client import CLUSTER
 from tests.processes.harness.clusters import N1, N2, N3, edit
+from tests.snapshot.hotel import hotel
 from tests.snapshot.shop import backup_of, shop
 
 DATA = Path(__file__).with_name("data")
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 25'
 OPENED = {"alice": 1000_00, "bob": 0, "zoë 🏦": 5, "a" * 128: 1, "rich": 2**62, "too rich": 2**63 - 1}
+BACKUPS = {"7": lambda: shop().ledger, "8": hotel}  # The sets have too few rows for a history file.
+HOLD_IDS = ("stay", "paid", "dropped", "brief", "deposit", "partial", "nothing", "too much", "over the limit")
 MEMOS, UNKNOWN = 5, 100  # fields of a request: version 1 knows neither
 
 
@@ -84,6 +87,12 @@ def fill(cluster, bank, version):
         transfers |= reverse(bank, "later 0")
     if version > 6:
         bank.submit_many(transactions())
+    if version > 7:
+        bank.submit_many(transactions_with_holds())
+        while bank.get_hold("brief").state != "expired":  # by an entry without commands
+            time.sleep(0.1)
+    if version > 8:
+        bank.submit_many(transactions_with_periods())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -108,6 +117,15 @@ def fill(cluster, bank, version):
     if version > 6:
         holds["transactions"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in transactions()}
         holds["settings"] = shown_settings(bank.list_accounts(limit=1000).accounts)
+    if version > 7:
+        sent = transactions_with_holds()
+        holds["of holds"] = {one.tx_id: shown_hold_legs(bank.get_transaction(one.tx_id)) for one in sent}
+        holds["holds"] = {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in HOLD_IDS}
+        holds["reserved"] = shown_reserved(bank.list_accounts(limit=1000).accounts)
+    if version > 8:
+        sent = transactions_with_periods()
+        holds["of periods"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in sent}
+        holds["periods"] = [period.to_dict() for period in bank.list_closed_periods()]
     return holds
 
 
@@ -191,6 +209,43 @@ def transactions():
     return [TransactionRequest(one, tx_id, **(texts if len(one) > 1 else {})) for tx_id, one in steps.items()]
 
 
+def transactions_with_holds():
+    """Return transactions that leave holds in every state but `due`, and use every field of cluster version 8."""
+    limits = [Limit("out", "month", amount=900_00, count=50, utc_offset_minutes=-300), Limit("in", "week", count=9)]
+    of_guest = {"source": "guest", "target": "inn"}
+    steps = {
+        "guests": [legs.open("guest", floor=-5000_00, velocity=limits), legs.open("inn", velocity=limits[:1])],
+        "no limits": [legs.update("inn", velocity=[])],
+        "stay": [legs.hold("guest", "inn", 300_00, expires_in=timedelta(days=3660), memo="März 🏦")],
+        "paid": [legs.hold("guest", "inn", 100_00)],
+        "dropped": [legs.hold("guest", "inn", 30_00)],
+        "brief": [legs.hold("guest", "inn", 20_00, expires_in=timedelta(seconds=1))],
+        "deposit": [legs.hold("ext:yen", "alice:yen", 9000, currency="JPY", expires_in=NEVER, force=True)],
+        "night": [legs.capture("stay", 120_00, final=False, **of_guest)],
+        "checkout": [legs.capture("paid", 90_00, **of_guest), legs.transfer("inn", "alice", 3_00)],
+        "releases": [legs.release("stay", 5_00, **of_guest), legs.release("dropped", **of_guest)],
+        "too much": [legs.hold("inn", "guest", 10**6)],
+        "over the limit": [legs.hold("guest", "inn", 899_00)],
+        "partial": [legs.hold("inn", "guest", 10**6, up_to=True, expires_in=NEVER)],
+        "nothing": [legs.hold("inn", "guest", 1, up_to=True)],
+        "again": [legs.capture("paid", **of_guest)],
+        "more than held": [legs.capture("stay", 200_00, **of_guest)],
+    }
+    return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
+
+
+def transactions_with_periods():
+    """Return transactions that close two periods, and meet both refusals of cluster version 9."""
+    steps = {
+        "close 2025": [legs.close_period("2025-12")],
+        "close January": [legs.transfer("alice", "bob", 1, value_date="2026-01-31"), legs.close_period("2026-01")],
+        "closed already": [legs.close_period("2025-06-30")],
+        "dated back": [legs.transfer("alice", "bob", 1, value_date="2026-01-31")],
+        "not over": [legs.close_period("2499-12")],
+    }
+    return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
+
+
 def move(bank, name, count, **texts):
     """Transfers of every outcome, one by one and in batches, some of them sent twice,
     every other one with the texts.
@@ -250,11 +305,38 @@ def shown_legs(transaction):
             it.currency,
             str(it.value_date),
             dict(it.labels),
-            json.dumps(dict(it.settings), sort_keys=True, default=dict),
+            json.dumps(dict(it.settings), sort_keys=True, default=plain),
             *[getattr(it, name) for name in flags],
         ]
         for it in transaction.legs
     ]
+
+
+def plain(value):
+    return str(value) if isinstance(value, date) else dict(value)
+
+
+def shown_hold_legs(transaction):
+    names = ("hold", "held", "released", "rest", "keep_open", "expires_ns")
+    return [
+        [*older, *[getattr(it, name) for name in names], it.exceeded and shown_use(it.exceeded)]
+        for older, it in zip(shown_legs(transaction), transaction.legs, strict=True)
+    ]
+
+
+def shown_hold(it):
+    figures = [it.amount, it.held, it.captured, it.released, it.expired, it.created_ns, it.expires_ns]
+    return [it.source, it.target, it.state, it.currency, *figures, [[row.kind, *shown(row)] for row in it.rows]]
+
+
+def shown_reserved(accounts):
+    used = [it for it in accounts if it.held or it.incoming or it.velocity]
+    return {it.account: [it.held, it.incoming, *map(shown_use, it.velocity)] for it in used}
+
+
+def shown_use(use):
+    it = use.limit
+    return [it.direction, it.period, it.amount, it.count, it.utc_offset_minutes, use.amount, use.count, use.resets_ns]
 
 
 def shown_settings(accounts):
@@ -267,5 +349,6 @@ def shown_settings(accounts):
 if __name__ == "__main__":
     with TemporaryDirectory() as sources:
         write(int(sys.argv[1]), unpack(Path(sources)))
-        if sys.argv[1] == "7":  # The set has too few rows for a history file.
-            shutil.copy(backup_of(shop().ledger, Path(sources)), DATA.with_name("backups") / "version-7.snap")
+        if sys.argv[1] in BACKUPS:
+            backup = backup_of(BACKUPS[sys.argv[1]](), Path(sources))
+            shutil.copy(backup, DATA.with_name("backups") / f"version-{sys.argv[1]}.snap")

@@ -86,6 +86,14 @@ def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
             client.submit([legs.currency("KWD", exponent=3), legs.open("dinar", currency="KWD")])
         page.wait("#currencies", "default 1 0.00 KWD 1 0.000")
         page.wait("#figures", "transfers 0", "sum of each currency 0")
+        assert "holds" not in page.text("#figures")
+        with cluster.client(timeout_s=GIVE_UP_S) as client:
+            client.create_account("shop")
+            client.hold("alice", "shop", 30)
+            client.capture(client.hold("alice", "shop", 20))
+        page.wait(
+            "#figures", "transfers 1", "open holds 1 limit for open holds 1,000,000 overdue holds 0 holds placed 2"
+        )
 
         cluster.nodes[leader].kill()
         page.wait("#verdict", "not healthy")

@@ -25,7 +25,7 @@ from tests.processes.harness.load import ACCOUNTS
 from tests.processes.harness.tracing import tampered
 from tests.processes.harness.waiting import GIVE_UP_S
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 IN_FLIGHT_MAX = 50  # of a node; ten times as many callers come
 CALLERS = 500
@@ -45,14 +45,12 @@ def test_nodes_killed_together_under_load_come_back_with_every_acknowledged_tran
         load.wait_answered(100)
 
 
-@pytest.mark.long
 def test_every_fault_after_every_other_under_one_load_loses_nothing(tmp_path):
     """`make faults SEED=1` does the same, and continues with other seeds."""
     episode.check_machine()
     episode.run(tmp_path, 1, print)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("rule", "reason"), [("fdatasync:error=EIO:when=1", "DISK_FAILED"), ("pwrite64:error=ENOSPC:when=1", "DISK_FULL")]
 )
@@ -78,7 +76,6 @@ def test_only_node_with_a_failing_disk_acknowledges_nothing_and_keeps_what_it_di
             assert client.get_balance("acct1").balance == 1110
 
 
-@pytest.mark.long
 def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_it_has(tmp_path):  # K13
     settings = {**SETTINGS, "limits": f'memory = "{MEMORY}"'}
     once = RetryPolicy(tries_max=1)
@@ -105,7 +102,6 @@ def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_
             client.transfer("acct1", "acct0", 1)
 
 
-@pytest.mark.long
 def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catches_up_with_more(tmp_path):  # K13
     storage = f"{SETTINGS['storage']}\nsnapshot_every = 20"  # the others soon have no entries for it any more
     with LocalCluster(tmp_path, settings={**SETTINGS, "storage": storage}) as cluster:
@@ -131,7 +127,6 @@ def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catc
         wait_caught_up(cluster, N3)
 
 
-@pytest.mark.long
 def test_ten_times_the_callers_are_refused_in_bounds_and_the_cluster_recovers(tmp_path):  # X05, B1
     settings = {**SETTINGS, "limits": f"max_in_flight = {IN_FLIGHT_MAX}"}
     with LocalCluster(tmp_path, settings=settings) as cluster, judged(cluster, seed=70):

@@ -16,7 +16,7 @@ from tests.processes.harness.clusters import SETTINGS, encrypt, open_accounts
 from tests.processes.harness.verdict import check_digests
 from tests.processes.harness.waiting import wait_until
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 IN_FLIGHT_MAX = 50  # of a node; each of the connections has ten times as many calls
 REFUSALS = 1000
@@ -36,8 +36,8 @@ def resident_bytes_peak(pid):
     [
         ("leader", True, 0.0),
         ("gRPC", False, 0.0),
-        pytest.param("leader", True, FLOOD_S, marks=pytest.mark.long),
-        pytest.param("follower", False, FLOOD_S, marks=pytest.mark.long),
+        ("leader", True, FLOOD_S),
+        ("follower", False, FLOOD_S),
     ],
 )
 # X05, N09, B1.

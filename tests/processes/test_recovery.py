@@ -66,6 +66,7 @@ def lose(cluster, *nodes):
         shutil.rmtree(cluster.directory / node)
 
 
+@pytest.mark.long
 def test_lost_disk_is_replaced_by_one_command(cluster):
     lose(cluster, N3)
     code, shown = typed(cluster.directory.parent, "n3", "recover", "data/n3.toml", "--set", "node.data_dir=data/n3")

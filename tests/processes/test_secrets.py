@@ -29,12 +29,19 @@ account update b --label tier=gold
 account close gone
 currency add JPY --exponent 0
 currency list
+period close 2001-01
+period list
 submit --leg "check a --balance-min 0"
 account show a
 account list
 balance a
 transfer a b 1.00 --tx-id t1
 status t1
+hold create a b 1.00 --tx-id h1
+hold capture h1 0.50 --keep-open --tx-id c1
+hold list
+hold release h1
+hold show h1
 reverse t1
 history a
 watch --after 0 --limit 1

@@ -17,8 +17,8 @@ from bankd.cli import main
 from bankd.client import SyncBankClient
 from bankd.config import load_config
 from bankd.errors import BankError, NotAllowed
+from bankd.testing.world.world import CLUSTER
 from tests.compatibility.write_data import DATA
-from tests.in_process.harness.client import CLUSTER
 from tests.processes.harness.clusters import NODES
 from tests.processes.harness.machines import Machines
 from tests.processes.harness.namespaces import namespaces
@@ -117,6 +117,7 @@ def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_p
     for account in ("shop-1", "bob"):
         machines.type("", f"bankctl account create {account} --initial 1000.00")
     follow(machines, "Who may do what")
+    follow(machines, "Tenants")
     shop = connect(machines, "shop.token", ca=ca)
     wait_until("shop is known", lambda: refusal(connect(machines, "shop.token", ca=ca)) == "")
     with paying(shop, "shop-1"):

@@ -229,6 +229,7 @@ def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contrad
 @pytest.mark.long
 def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_raise(cluster, early):
     checkout = [legs.open("fees"), legs.transfer("acct0", "acct1", 97), legs.transfer("acct0", "fees", 3)]
+    deposit = [legs.hold("acct0", "acct1", 50)]
     for node in cluster.nodes.values():
         node.prefix = early.prefix
     cluster.start()
@@ -239,15 +240,19 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
                 for node_id in node_ids:
                     replace(cluster, node_id, version)
                     client.cluster.transfer_leader(node_id)
-                    with pytest.raises(BankError) as refusal:
-                        client.submit(checkout, tx_id="order")
-                    assert refusal.value.reason in ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
+                    for tx_id, steps in (("order", checkout), ("deposit", deposit)):
+                        with pytest.raises(BankError) as refusal:
+                            client.submit(steps, tx_id=tx_id)
+                        assert refusal.value.reason in ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
                 check_digests(client, cluster.endpoints)
             assert client.cluster.upgrade().version == CLUSTER_VERSION_NEWEST
             assert not client.submit(checkout, tx_id="order").repeated
-            replace(cluster, N1, TODAY)  # it gets the transaction in a snapshot
+            assert not client.submit(deposit, tx_id="deposit").repeated
+            replace(cluster, N1, TODAY)  # it gets the transaction and the hold in a snapshot
             check_digests(client, cluster.endpoints)
         assert client.get_balance("fees").balance == 3
+        client.cluster.transfer_leader(N1)
+        assert client.capture("deposit").amount == 50
 
 
 @pytest.mark.long

@@ -237,7 +237,8 @@ def turn_read_only(stage):
     node = stage.cluster.nodes[N2]
     stage.journalled.fail()
     assert node.wait() == Exit.UNHEALTHY, node.log_tail()
-    assert re.search("error: DISK_FAILED: .*read-only", node.log_tail(), re.IGNORECASE)
+    # A sync that is under way when the journal fails, as that of a snapshot may be, gets another error.
+    assert re.search("error: DISK_FAILED: .*(read-only|sync failed: Input/output)", node.log_tail(), re.IGNORECASE)
     yield
     expect(node, Exit.UNHEALTHY, "DATA_DIR_UNUSABLE: .*[Rr]ead-only.*")
     stage.journalled.repair()

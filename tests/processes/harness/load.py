@@ -1,7 +1,7 @@
 """Clients that move money all the time, in a thread of their own, while a test breaks things.
 
 Most calls are single transfers, some are batches, some read a balance or ask for the outcome of an earlier transfer.
-A few more tasks trade between accounts of their own: checkouts, freezes and floors, and transfers that these decide.
+A few more tasks trade between accounts of their own: checkouts, short holds, freezes, floors and velocity limits.
 The clients follow the leader, so each node has a watcher besides, which reads from this node alone: only there would a
 node show that it serves old data. What each task does is drawn from the seed; when it happens is not. Each waits a
 little between its calls, so the number of calls under way at a fault does not depend on how busy the machine was.
@@ -16,7 +16,7 @@ from contextlib import contextmanager
 import trio
 
 from bankd.client import BankClient
-from bankd.simulator.history.records import BalanceFound, Leg, Moved, Opened, Transact, Transacted
+from bankd.simulator.history.records import BalanceFound, Leg, Limit, Moved, Opened, Transact, Transacted
 from bankd.types import AccountState, LegKind
 from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.recorded_client import History, RecordedClient
@@ -145,11 +145,13 @@ class Load:
 
     async def _trade(self, client, name):
         """As above, each write is sent until its outcome is known."""
-        rng, made = random.Random(name), 0
+        rng, made, hold = random.Random(name), 0, None
         while not self._stopping:
             made += 1
-            transaction, is_plain, answer = Transact(f"{name}-{made}", draw_legs(rng)), rng.random() < 0.2, None
+            transaction, is_plain, answer = Transact(f"{name}-{made}", draw_legs(rng, hold)), rng.random() < 0.2, None
             first = transaction.legs[0]
+            if first.kind is LegKind.HOLD:
+                hold = transaction
             while not isinstance(answer, Moved | Transacted):
                 is_last = self._stopping
                 timeout_s = GIVE_UP_S if is_last else CALL_S_MAX
@@ -164,7 +166,8 @@ class Load:
                 await client.balance(rng.choice(TRADERS))
 
 
-def draw_legs(rng):
+def draw_legs(rng, hold):
+    """`hold`: the last transaction of this task that was to place one. Many are due within a failover."""
     buyer, seller, fees = rng.sample(TRADERS, 3)
     draw = rng.random()
     if draw < 0.15:
@@ -172,6 +175,24 @@ def draw_legs(rng):
         return (Leg(LegKind.UPDATE, buyer, state=rng.choice(states)),)
     if draw < 0.25:
         return (Leg(LegKind.UPDATE, buyer, floor=rng.randint(-OPENING, OPENING // 2)),)
+    if draw < 0.3:
+        limits = [Limit("out", "day", rng.randint(0, 50 * OPENING), rng.randint(0, 100))] * rng.randrange(2)
+        return (Leg(LegKind.UPDATE, buyer, velocity=limits),)
+    if draw < 0.5:
+        return (Leg(LegKind.HOLD, buyer, seller, rng.randint(1, OPENING // 4), expires_in_ms=rng.randint(1, 1000)),)
+    if draw < 0.7 and hold is not None:
+        [placed], amount = hold.legs, rng.choice([0, rng.randint(1, OPENING // 10)])
+        named = {
+            "source": placed.source,
+            "target": placed.target,
+            "amount": amount,
+            "hold": hold.tx_id,
+            "rest": not amount,
+        }
+        if draw < 0.55:
+            return (Leg(LegKind.RELEASE, **named),)
+        capture = Leg(LegKind.CAPTURE, **named, keep_open=bool(amount) and draw < 0.62)
+        return capture, Leg(LegKind.TRANSFER, placed.target, fees if fees != placed.target else buyer, 1)
     price = Leg(LegKind.TRANSFER, buyer, seller, rng.randint(1, OPENING // 2), up_to=draw > 0.9)
     return price, Leg(LegKind.TRANSFER, buyer, fees, rng.randint(1, OPENING // 4))
 
@@ -186,7 +207,7 @@ def draw_transfer(rng):
 def under_load(cluster, *, seed, has_traders):
     """Clients move money for the length of the block; at its end all of them have stopped.
 
-    Traders need cluster version 7.
+    Traders need cluster version 8.
     """
     load = Load(cluster.endpoints, cluster.name, seed=seed, has_traders=has_traders)
     load.start()

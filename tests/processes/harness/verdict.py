@@ -1,4 +1,4 @@
-"""Compare a cluster with the history of its clients: S1, S3, M1, M2, M3, M5, M7, R1 of the contract."""
+"""Compare a cluster with the history of its clients: S1, S3, M1, M2, M3, M5, M7 to M10, R1 of the contract."""
 
 from collections import Counter
 from functools import partial
