@@ -17,7 +17,7 @@ import attrs
 import trio
 
 from bankctl.load_generator import for_each
-from bankd.client import BankClient, TransferRequest, legs
+from bankd.client import BankClient, TransferRequest
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import DeadlineExceeded, Unavailable
 
@@ -25,6 +25,8 @@ ACCOUNTS: Final = 1000
 BATCH: Final = 1000
 BATCH_CALLERS: Final = 8  # enough to keep both cores busy: some on their way, some at the disk, some being answered
 OPENING: Final = 10**12
+CARD_AMOUNT: Final = 100
+CARD_FEE: Final = 3
 CALL_S_MAX: Final = 30.0
 RESTART_S_MAX: Final = 120.0
 POLL_S: Final = 0.05
@@ -107,6 +109,8 @@ async def hot_transfers(client: BankClient, *, callers: int, seconds: float, acc
 
 async def checkouts(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
     """One transaction a call: a buyer pays a seller, the one fee account and the one tax account, the last two."""
+    from bankd.client import legs  # not at the top: `beside_release` runs this module with a client that has none
+
     fees, tax = account(accounts - 2), account(accounts - 1)
 
     async def call(number: int) -> int:
@@ -119,15 +123,40 @@ async def checkouts(client: BankClient, *, callers: int, seconds: float, account
     return await run_callers([call] * callers, seconds=seconds)
 
 
+async def card_payments(
+    client: BankClient, paid: list[tuple[int, int]], *, callers: int, seconds: float, accounts: int = ACCOUNTS
+) -> Rate:
+    """A hold, and then one transaction in which the merchant captures it and pays a fee to the last account.
+
+    `paid` gets the buyer and the merchant of each payment.
+    """
+    from bankd.client import legs  # not at the top: `beside_release` runs this module with a client that has none
+
+    fees = account(accounts - 1)
+
+    async def call(number: int) -> int:
+        numbers = pair(number, accounts - 2)
+        buyer, merchant = map(account, numbers)
+        hold = await client.hold(buyer, merchant, CARD_AMOUNT)
+        await client.submit([legs.capture(hold), legs.transfer(merchant, fees, CARD_FEE)])
+        paid.append(numbers)
+        return 1
+
+    return await run_callers([call] * callers, seconds=seconds)
+
+
 @contextmanager
-def started_cluster(prepare: Callable[[LocalCluster], None] | None = None) -> Iterator[LocalCluster]:
-    """Three nodes with fsync, in a folder of their own.
+def started_cluster(
+    prepare: Callable[[LocalCluster], None] | None = None, *, nodes: int = 3, grpc: bool = False
+) -> Iterator[LocalCluster]:
+    """Nodes with fsync, in a folder of their own.
 
     BENCH_DIR: where that is. `prepare` runs before their first start.
     """
+    settings = {"storage": 'min_free = "0B"'}
     with (
         tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,
-        LocalCluster(Path(name), name="bench", settings={"storage": 'min_free = "0B"'}) as cluster,
+        LocalCluster(Path(name), nodes=nodes, name="bench", settings=settings, grpc=grpc) as cluster,
     ):
         if prepare is not None:
             prepare(cluster)
@@ -228,6 +257,20 @@ async def record(client: BankClient, transfers: int, accounts: int = ACCOUNTS) -
     """Make so many transfers, in batches."""
 
     async def send(first: int) -> None:
-        await client.transfer_many([request(row, accounts) for row in range(first, first + BATCH)], batch_size=BATCH)
+        rows = [request(row, accounts) for row in range(first, first + BATCH)]
+        results = await client.transfer_many(rows, batch_size=BATCH)
+        assert all(result.error is None for result in results), "a transfer of a batch was refused"
+
+    await for_each(range(0, transfers, BATCH), send, BATCH_CALLERS)
+
+
+async def record_columns(client: BankClient, transfers: int, accounts: int = ACCOUNTS) -> None:
+    """Make the same transfers as `record`, from columns."""
+
+    async def send(first: int) -> None:
+        sources, targets = zip(*[pair(row, accounts) for row in range(first, first + BATCH)], strict=True)
+        columns = list(map(account, sources)), list(map(account, targets)), [1] * BATCH
+        results = await client.transfer_columns(*columns, batch_size=BATCH)
+        assert results.ok, "a transfer of a batch was refused"
 
     await for_each(range(0, transfers, BATCH), send, BATCH_CALLERS)

@@ -8,9 +8,7 @@ index that are due.
 """
 
 import argparse
-import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -26,7 +24,7 @@ from bankd.core.ledger.filed import FILE_ROWS
 from bankd.demo.local_cluster import LocalCluster
 from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, SNAPSHOTS
 from bench import page, workloads
-from bench.long_history.generated import write_backup
+from bench.long_history.generated import History, restore
 from bench.long_history.load import ACCOUNTS, Bank
 from bench.table import markdown, number
 from tests.compatibility.program import unpack
@@ -41,9 +39,9 @@ Prepare = Callable[[LocalCluster], None]
 
 
 async def measure(millions: int, *, generated: bool) -> str:
-    files = -(-millions * MILLION // FILE_ROWS)
+    history = History(millions * MILLION, ACCOUNTS)
     async with AsyncExitStack() as stack:
-        long = await stack.enter_async_context(_bank(partial(_restore, files) if generated else None))
+        long = await stack.enter_async_context(_bank(partial(restore, history) if generated else None))
         if not generated:
             await workloads.open_accounts(long.client, ACCOUNTS)
             for done in range(1, millions + 1):
@@ -72,16 +70,6 @@ async def _bank(prepare: Prepare | None = None) -> AsyncIterator[Bank]:
             tasks.start_soon(bank.watch_memory)
             yield bank
             tasks.cancel_scope.cancel()
-
-
-def _restore(files: int, cluster: LocalCluster) -> None:
-    folder = cluster.directory / "backup"
-    folder.mkdir()
-    restore = [sys.executable, "-m", "bankd", "restore", write_backup(folder, files, ACCOUNTS)]
-    runs = [subprocess.Popen([*restore, node.config_path], stdout=sys.stderr) for node in cluster.nodes.values()]
-    if {run.wait() for run in runs} != {0}:
-        raise RuntimeError("the generated backup was not restored")
-    shutil.rmtree(folder)
 
 
 async def _compare(*banks: Bank) -> Rows:

@@ -13,6 +13,7 @@ from bankd.client import BankClient
 from bankd.demo.local_cluster import LocalCluster
 from bench import callers, workloads
 from bench.cpu import process_cpu_s
+from bench.peers.books import Books, Pair, check_card_payments
 from bench.peers.system import Measured, Meter
 from bench.workloads import CALL_S_MAX, Rate
 
@@ -37,6 +38,7 @@ class Bank:
             "shared-client": partial(self._through_one_client, partial(workloads.transfers, callers=CALLERS)),
             "hot-account": partial(self._through_one_client, partial(workloads.hot_transfers, callers=CALLERS)),
             "checkouts": partial(self._through_one_client, partial(workloads.checkouts, callers=CALLERS)),
+            "card-payments": partial(trio.run, self._card_payments),
             "connections": partial(trio.run, self._connections),
             "processes": self._processes,
             "batches": partial(self._through_one_client, workloads.batches),
@@ -68,6 +70,21 @@ class Bank:
                 return meter.measured(rate.done, rate.per_second)
 
         return trio.run(run)
+
+    async def _card_payments(self, seconds: int) -> Measured:
+        async with workloads.separate_clients(self._cluster.endpoints, 1) as [client]:
+            before, paid = await self._books(client), list[Pair]()
+            meter = await trio.to_thread.run_sync(self._meter)
+            rate = await workloads.card_payments(
+                client, paid, callers=CALLERS, seconds=seconds, accounts=self._accounts
+            )
+            measured = meter.measured(rate.done, rate.per_second)
+            check_card_payments(before, await self._books(client), paid)
+        return measured
+
+    async def _books(self, client: BankClient) -> Books:
+        found = {one.account: (one.balance, one.held) async for one in client.iter_accounts()}
+        return {number: found[workloads.account(number)] for number in range(self._accounts)}
 
     async def _connections(self, seconds: int) -> Measured:
         async with workloads.separate_clients(self._cluster.endpoints, CALLERS) as clients:

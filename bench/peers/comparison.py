@@ -37,6 +37,7 @@ ROWS: Final = (
     Row("shared-client", "64 callers in one process, which share a client"),
     Row("hot-account", "the same, all paying into one account"),
     Row("checkouts", "the same, checkouts of three legs"),
+    Row("card-payments", "the same, card payments: hold, then capture"),
     Row("connections", "64 connections from one process"),
     Row("processes", "16 Python processes, one connection each"),
     Row("batches-1000", "batches of 1,000, among 1,000 accounts"),

@@ -24,6 +24,7 @@ GOALS: Final = {
     "one-caller": Goal("PostgreSQL", 1),
     "shared-client": Goal("PostgreSQL", 5),
     "checkouts": Goal("PostgreSQL", 10),
+    "card-payments": Goal("PostgreSQL", 8),
     "connections": Goal("PostgreSQL", 1.5),
     "processes": Goal("PostgreSQL", 1),
     "batches-1000": Goal("PostgreSQL", 2),

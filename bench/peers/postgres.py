@@ -26,8 +26,9 @@ from bankd.client.core.ids import IdSource
 from bankd.demo.local_cluster import free_ports
 from bench import callers
 from bench.cpu import process_cpu_s, tree_cpu_s
-from bench.peers.system import Measured, Meter, Server, SystemFailed, children_cpu_s, run
-from bench.workloads import BATCH, OPENING, pair
+from bench.peers.books import Books, check_card_payments
+from bench.peers.system import POLL_S, Measured, Meter, Server, SystemFailed, children_cpu_s, run
+from bench.workloads import BATCH, CARD_AMOUNT, CARD_FEE, OPENING, pair
 
 MISSING: Final = (
     "it is not installed (on Debian: apt-get install postgresql; "
@@ -76,6 +77,18 @@ CHECKOUT: Final = rf"""
 SELECT checkout((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :buyer::integer,
                 ARRAY[:seller::integer, :fees::integer, :tax::integer], ARRAY[78, 3, 19]);
 """
+# Two statements, each of which commits. pgbench counts them as one transaction.
+CARD_PAYMENT: Final = rf"""
+\set number :number + 2
+\set low {ID_HALF} + :client_id * {1 << 40} + :number
+\set next :low + 1
+\set fees :accounts - 1
+\set buyer random(0, :fees - 1)
+\set merchant (:buyer + random(1, :fees - 1)) % :fees
+SELECT hold((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :buyer::integer, :merchant::integer, {CARD_AMOUNT});
+SELECT capture((to_hex(:high::bigint) || to_hex(:next::bigint))::uuid,
+               (to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, {CARD_AMOUNT}, :fees::integer, {CARD_FEE});
+"""
 READ: Final = r"""
 \set account random(0, :accounts - 1)
 SELECT balance FROM accounts WHERE id = :account::integer;
@@ -108,6 +121,7 @@ class Postgres:
             "shared-client": partial(self._pgbench, TRANSFER),  # a connection has one transaction at a time
             "hot-account": partial(self._pgbench, HOT_TRANSFER),
             "checkouts": partial(self._pgbench, CHECKOUT),
+            "card-payments": self._card_payments,
             "connections": partial(self._pgbench, TRANSFER),
             "processes": self._processes,
             "batches": partial(self._batches, "transfer_set", self._accounts),
@@ -154,6 +168,21 @@ class Postgres:
                 return meter.measured(round(done), done / seconds)
             finally:
                 pgbench.kill()
+
+    def _card_payments(self, seconds: int) -> Measured:
+        """pgbench ignores the answers, and ends in the middle of some payments. The tables say what it has done."""
+        with self.connect() as connection:
+            before = _books(connection)
+            [(began,)] = connection.execute("SELECT now()").fetchall()
+            measured = self._pgbench(CARD_PAYMENT, seconds)
+            after = _books(connection)
+            holds = "SELECT source, target FROM holds WHERE placed > %s AND "
+            paid = connection.execute(f"{holds} id IN (SELECT hold FROM captures WHERE succeeded)", [began]).fetchall()
+            still_held = connection.execute(f"{holds} held > 0", [began]).fetchall()
+        if len(paid) < measured.value * seconds or len(still_held) > CALLERS:
+            raise SystemFailed("card payments were refused")
+        check_card_payments(before, after, paid, still_held)
+        return measured
 
     def _command(self, clients: int, *options: str) -> list[str | Path]:
         variables = {"accounts": self._accounts, "number": 0, "high": next(self._runs)}
@@ -202,6 +231,14 @@ class Postgres:
 
         with ThreadPoolExecutor(len(connections)) as threads:
             return sum(threads.map(send, connections))
+
+
+def _books(connection: psycopg.Connection) -> Books:
+    """Wait for the statements that a killed pgbench has left behind, and return the books."""
+    while connection.execute("SELECT 1 FROM pg_stat_activity WHERE application_name = 'pgbench'").fetchone():
+        time.sleep(POLL_S)
+    rows = connection.execute("SELECT id, balance, held FROM accounts")
+    return {account: (balance, held) for account, balance, held in rows}
 
 
 def transfer_many(

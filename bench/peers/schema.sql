@@ -1,7 +1,7 @@
 -- The bank on PostgreSQL, as an engineer would write it for speed: one function call moves money once.
 
 -- Free room in each page: the new version of a row stays beside the old one, and the index needs no change.
-CREATE TABLE accounts (id integer PRIMARY KEY, balance bigint NOT NULL) WITH (fillfactor = 50);
+CREATE TABLE accounts (id integer PRIMARY KEY, balance bigint NOT NULL, held bigint NOT NULL DEFAULT 0) WITH (fillfactor = 50);
 CREATE TABLE transfers (
     id uuid PRIMARY KEY, source integer NOT NULL, target integer NOT NULL, amount bigint NOT NULL, succeeded boolean NOT NULL
 );
@@ -15,7 +15,7 @@ BEGIN
     END IF;
     -- All transfers lock their accounts in the order of the numbers, so they never deadlock.
     IF debited < credited THEN
-        UPDATE accounts SET balance = balance - moved WHERE id = debited AND balance >= moved;
+        UPDATE accounts SET balance = balance - moved WHERE id = debited AND balance - held >= moved;
         IF FOUND THEN
             UPDATE accounts SET balance = balance + moved WHERE id = credited;
             IF FOUND THEN RETURN true; END IF;
@@ -24,7 +24,7 @@ BEGIN
     ELSE
         UPDATE accounts SET balance = balance + moved WHERE id = credited;
         IF NOT FOUND THEN RAISE EXCEPTION 'there is no account %', credited; END IF;
-        UPDATE accounts SET balance = balance - moved WHERE id = debited AND balance >= moved;
+        UPDATE accounts SET balance = balance - moved WHERE id = debited AND balance - held >= moved;
         IF FOUND THEN RETURN true; END IF;
         UPDATE accounts SET balance = balance - moved WHERE id = credited;
     END IF;
@@ -48,7 +48,7 @@ BEGIN
     IF credited[1] < debited THEN  -- accounts are locked in the order of their numbers
         PERFORM FROM accounts WHERE id = credited[1] FOR NO KEY UPDATE;
     END IF;
-    UPDATE accounts SET balance = balance - total WHERE id = debited AND balance >= total;
+    UPDATE accounts SET balance = balance - total WHERE id = debited AND balance - held >= total;
     IF NOT FOUND THEN
         UPDATE checkouts SET succeeded = false WHERE id = new_id;
         RETURN false;
@@ -58,6 +58,75 @@ BEGIN
         IF NOT FOUND THEN RAISE EXCEPTION 'there is no account %', credited[leg]; END IF;
     END LOOP;
     RETURN true;
+END $$;
+
+-- `held` is what a hold still reserves: 0 if it was refused or has ended. The `held` of an account is the sum of its holds.
+CREATE TABLE holds (
+    id uuid PRIMARY KEY, source integer NOT NULL, target integer NOT NULL, amount bigint NOT NULL, held bigint NOT NULL,
+    placed timestamptz NOT NULL, expires timestamptz NOT NULL, succeeded boolean NOT NULL
+);
+CREATE INDEX ON holds (expires) WHERE held > 0;
+CREATE TABLE captures (
+    id uuid PRIMARY KEY, hold uuid NOT NULL, amount bigint NOT NULL, fees integer NOT NULL, fee bigint NOT NULL, succeeded boolean NOT NULL
+);
+
+-- Reserve money unless the source has too little. It locks only the source.
+CREATE FUNCTION hold(new_id uuid, debited integer, credited integer, reserved bigint, lifetime interval DEFAULT '7 days')
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO holds VALUES (new_id, debited, credited, reserved, reserved, now(), now() + lifetime, true) ON CONFLICT (id) DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN (SELECT succeeded FROM holds WHERE id = new_id);
+    END IF;
+    UPDATE accounts SET held = held + reserved
+    WHERE id = debited AND balance - held >= reserved AND EXISTS (SELECT FROM accounts WHERE id = credited);
+    IF FOUND THEN RETURN true; END IF;
+    UPDATE holds SET held = 0, succeeded = false WHERE id = new_id;
+    RETURN false;
+END $$;
+
+-- The merchant takes money of an open hold, which ends, and pays a fee out of it to an account with a higher number.
+-- One row records both, and the merchant's account changes once, which is the least work.
+CREATE FUNCTION capture(new_id uuid, hold_id uuid, moved bigint, fee_account integer, fee_paid bigint) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    ended record;
+BEGIN
+    INSERT INTO captures VALUES (new_id, hold_id, moved, fee_account, fee_paid, true) ON CONFLICT (id) DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN (SELECT succeeded FROM captures WHERE id = new_id);
+    END IF;
+    UPDATE holds SET held = 0 WHERE id = hold_id AND held >= moved AND moved >= fee_paid AND expires > now()
+    RETURNING source, target, amount INTO ended;
+    IF NOT FOUND THEN
+        UPDATE captures SET succeeded = false WHERE id = new_id;
+        RETURN false;
+    END IF;
+    IF ended.source < ended.target THEN  -- accounts are locked in the order of their numbers
+        UPDATE accounts SET balance = balance - moved, held = held - ended.amount WHERE id = ended.source;
+        UPDATE accounts SET balance = balance + moved - fee_paid WHERE id = ended.target;
+    ELSE
+        UPDATE accounts SET balance = balance + moved - fee_paid WHERE id = ended.target;
+        UPDATE accounts SET balance = balance - moved, held = held - ended.amount WHERE id = ended.source;
+    END IF;
+    UPDATE accounts SET balance = balance + fee_paid WHERE id = fee_account;
+    IF NOT FOUND THEN RAISE EXCEPTION 'there is no account %', fee_account; END IF;
+    RETURN true;
+END $$;
+
+-- End up to 1,000 holds that are due, and return their number. A job would call this; in the benchmark none is ever due.
+CREATE FUNCTION expire_holds() RETURNS integer LANGUAGE plpgsql AS $$
+DECLARE
+    due record;
+    ended integer := 0;
+BEGIN
+    FOR due IN SELECT * FROM (
+        SELECT id, source, held FROM holds WHERE held > 0 AND expires <= now() ORDER BY expires LIMIT 1000 FOR NO KEY UPDATE SKIP LOCKED
+    ) AS first ORDER BY source LOOP
+        UPDATE holds SET held = 0 WHERE id = due.id;
+        UPDATE accounts SET held = held - due.held WHERE id = due.source;
+        ended := ended + 1;
+    END LOOP;
+    RETURN ended;
 END $$;
 
 -- A batch, one transfer after the other, in one transaction.
@@ -85,7 +154,7 @@ BEGIN
         GROUP BY account
         ORDER BY account
     ), changed AS (
-        UPDATE accounts SET balance = balance + change FROM changes WHERE id = account AND balance >= debits RETURNING 1
+        UPDATE accounts SET balance = balance + change FROM changes WHERE id = account AND balance - held >= debits RETURNING 1
     )
     SELECT (SELECT count(*) FROM changed) = (SELECT count(*) FROM changes) INTO complete;
     IF complete THEN

@@ -10,6 +10,7 @@ import pytest
 from bench.grpc_load import client, services
 from bench.peers import etcd, goals, plot, postgres
 from bench.peers.__main__ import compare
+from bench.peers.books import check_card_payments
 from bench.peers.comparison import OURS, ROWS, Comparison
 from bench.peers.system import Measured, SystemFailed
 
@@ -144,6 +145,14 @@ def test_system_that_fails_is_left_out_and_the_others_go_on(capsys):
     assert capsys.readouterr().err.count("other is left out: its disk is full") == 1
 
 
+@pytest.mark.parametrize("wrong", [{0: (0, 0)}, {1: (100, 0)}, {2: (0, 0)}])
+def test_books_after_card_payments_are_checked_account_by_account(wrong):
+    before, after = {0: (100, 0), 1: (0, 0), 2: (0, 0)}, {0: (0, 100), 1: (97, 0), 2: (3, 0)}
+    check_card_payments(before, after, paid=[(0, 1)], still_held=[(0, 1)])
+    with pytest.raises(SystemFailed, match=f"account {min(wrong)} "):
+        check_card_payments(before, after | wrong, paid=[(0, 1)], still_held=[(0, 1)])
+
+
 # Real servers
 
 
@@ -199,6 +208,31 @@ def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
             statement = "SELECT checkout(%s, %s, %s::integer[], %s::bigint[])"
             assert connection.execute(statement, (tx_id, buyer, [seller, 8, 9], amounts)).fetchone() == (succeeds,)
         assert balances(connection) == {buyer: -100, seller: 78, 8: 3, 9: 19}
+        connection.execute("ROLLBACK")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("buyer", "merchant"), [(1, 2), (2, 1)])
+def test_hold_in_postgres_reserves_funds_until_it_is_captured_once_or_expires(server, buyer, merchant):
+    accounts, ids = f"{buyer}, {merchant}", [f"'{UUID(int=number)}'" for number in range(8)]
+    calls = [
+        *[(f"hold({ids[0]}, {accounts}, {postgres.OPENING - 10})", True)] * 2,
+        *[(f"hold({ids[1]}, {accounts}, 11)", False)] * 2,
+        (f"transfer({ids[2]}, {accounts}, 11)", False),
+        (f"hold({ids[3]}, {accounts}, 10, '0 s')", True),
+        (f"capture({ids[4]}, {ids[1]}, 5, 9, 3)", False),
+        (f"capture({ids[5]}, {ids[3]}, 5, 9, 3)", False),
+        *[(f"capture({ids[6]}, {ids[0]}, 100, 9, 3)", True)] * 2,
+        (f"capture({ids[7]}, {ids[0]}, 100, 9, 3)", False),
+        ("sum(held) FROM accounts", 10),
+        ("expire_holds()", 1),
+        ("expire_holds()", 0),
+        ("sum(held) FROM accounts", 0),
+    ]
+    with server.connect() as connection:
+        connection.execute("BEGIN")
+        assert [(call, connection.execute(f"SELECT {call}").fetchone()[0]) for call, _ in calls] == calls
+        assert balances(connection) == {buyer: -100, merchant: 97, 9: 3}
         connection.execute("ROLLBACK")
 
 

@@ -1,0 +1,24 @@
+"""The comparison with a release runs both programs, and pairs their rounds."""
+
+import pytest
+
+from bench import beside_release, page
+
+
+def test_each_ratio_is_of_two_runs_of_one_round_and_the_first_program_changes():
+    asked, rates = [], iter([100, 300, 200, 50])
+
+    def worker(name):
+        return lambda work: asked.append((name, work)) or [next(rates), 9, 8, 7]
+
+    [line] = beside_release.compare(worker("old"), worker("new"), beside_release.BATCHES[1:], rounds=2)
+    assert asked == [("old", "many"), ("new", "columns"), ("new", "columns"), ("old", "many")]
+    assert line[3] == "3.50 (3.00 .. 4.00)"
+
+
+@pytest.mark.long
+def test_the_workloads_still_run_with_the_released_program(capsys, monkeypatch):
+    monkeypatch.setattr(beside_release, "SHORT_ROUNDS", 1)
+    assert beside_release.main(["--accounts=10", "--rows=1000", "--rounds=1"]) == 0
+    [(_head, *lines)] = page.tables_of(capsys.readouterr().out)
+    assert [line[0] for line in lines] == [load.title for load in (*beside_release.BATCHES, *beside_release.CALLS)]
