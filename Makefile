@@ -1,4 +1,4 @@
-# Every command of this project. `make help` lists them; CI runs `make test` and `make test-long`.
+# Every command of this project. `make help` lists them; CI runs `make site`, `make test` and `make test-long`.
 
 PY      := .venv/bin/python
 STAMP   := .venv/.installed
@@ -23,12 +23,14 @@ NPM_CI     := npm ci --no-audit --no-fund --ignore-scripts
 SYSTEM_PYTHONS := /usr/bin/python3.13 /usr/bin/python3.12 /usr/bin/python3.11 /usr/bin/python3
 PYTHON ?= $(shell for p in $(SYSTEM_PYTHONS) python3.13 python3.12 python3.11 python3 python3.14; do \
 	$$p -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
+NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >= 3.11 with venv was found" \
+	"(on Debian: apt-get install python3 python3-venv; or: make setup PYTHON=/path/to/python)" >&2; exit 1; }
 
 # Where Python is told not to keep what it has compiled, every process compiles all of it again: a node's start takes twice as long.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup proto proto-python proto-typescript typescript typescript-if-possible docs format check lint test test-long e2e demo bench bench-peers performance campaign faults planted clean
+.PHONY: help setup proto proto-python proto-typescript typescript typescript-if-possible docs site format check lint test test-long e2e demo bench bench-peers performance campaign faults planted clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -38,11 +40,10 @@ setup: $(STAMP)  ## make .venv with the project and everything that its tests ne
 # pip before 25.1 knows no dependency groups, hence the upgrade first. The stamp comes last: an
 # interrupted setup is simply run again.
 $(STAMP): pyproject.toml
-	@test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >= 3.11 with venv was found" \
-		"(on Debian: apt-get install python3 python3-venv; or: make setup PYTHON=/path/to/python)" >&2; exit 1; }
+	$(NEED_PYTHON)
 	$(PYTHON) -m venv --clear .venv
 	$(PY) -m pip install --quiet --disable-pip-version-check --upgrade pip
-	$(PY) -m pip install --quiet --disable-pip-version-check --editable . --group dev
+	$(PY) -m pip install --quiet --disable-pip-version-check --no-compile --editable . --group dev
 	@touch $@
 
 proto: proto-python proto-typescript  ## generate the messages of the nodes and of clients/typescript from proto/
@@ -73,6 +74,20 @@ docs: $(STAMP)  ## generate docs/configuration.md from the config classes, docs/
 	$(PY) -c 'from pathlib import Path; from bankd.config.render import reference_page; Path("docs/configuration.md").write_text(reference_page())'
 	$(PY) -c 'from pathlib import Path; from bankctl.parsing.help import reference_page; from bankctl.command_table import GRAMMAR; Path("docs/bankctl.md").write_text(reference_page(GRAMMAR))'
 	$(PY) -m tests.bankd_page > docs/bankd.md
+
+# The site is made from the text of the sources. So its tools have an environment of their own, and `make setup` stays short.
+SITE_TOOLS := .tools/site
+
+site: $(SITE_TOOLS)/.installed  ## build the manual as a static site with search, in dist/site
+	$(SITE_TOOLS)/bin/mkdocs build
+	@echo "to read it: $(SITE_TOOLS)/bin/python -m http.server --bind 127.0.0.1 --directory dist/site"
+
+$(SITE_TOOLS)/.installed: pyproject.toml
+	$(NEED_PYTHON)
+	$(PYTHON) -m venv --clear $(SITE_TOOLS)
+	$(SITE_TOOLS)/bin/pip install --quiet --disable-pip-version-check --upgrade pip
+	$(SITE_TOOLS)/bin/pip install --quiet --disable-pip-version-check --group site
+	@touch $@
 
 format: $(STAMP)  ## format the sources with ruff
 	$(PY) -m ruff format .
@@ -122,13 +137,21 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 
 FIGURES := --page docs/performance.md bench/README.md
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about 35 minutes, on a quiet machine)
+performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 $(FIGURES)
 	$(PY) -m bench.lone_transfers $(FIGURES)
+	$(PY) -m bench.embedded --page docs/embedded.md
 	$(PY) -m bench.many_connections $(FIGURES)
 	$(PY) -m bench.quiet_watches $(FIGURES)
 	$(PY) -m bench.many_accounts $(FIGURES)
+	$(PY) -m bench.many_holds $(FIGURES)
 	$(PY) -m bench.dry_run $(FIGURES)
+	$(PY) -m bench.by_reference $(FIGURES)
+	$(PY) -m bench.trial_balance $(FIGURES)
+	$(PY) -m bench.beside_release $(FIGURES)
+	$(PY) -m bench.bulk_loads --page docs/batch.md
+	$(PY) -m bench.parquet_export --page docs/parquet.md
+	$(PY) -m bench.several_clusters --page docs/several-clusters.md
 	$(PY) -m bench.time_shares $(FIGURES)
 	$(PY) -m bench.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)
@@ -147,5 +170,5 @@ planted: $(STAMP)  ## search for every planted bug, and renew the table in tests
 	$(PY) -m tests.planted_bugs --all
 
 clean:  ## remove everything that make made
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(addprefix $(TYPESCRIPT)/,node_modules dist build)
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(SITE_TOOLS) $(addprefix $(TYPESCRIPT)/,node_modules dist build)
 	find bankd bankctl tests bench -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -1,12 +1,52 @@
-# The manual as a site: pip install mkdocs; mkdocs build --strict
+# The manual as a site. `make site` builds it, and fails at a broken link.
 site_name: bank-cluster
 site_dir: dist/site
+strict: true
 hooks: [docs/mkdocs_hooks.py] # With it, paths begin at the top of the repository.
-theme: readthedocs
-markdown_extensions: [sane_lists]
+theme:
+  name: material
+  font: false # The site loads nothing from other hosts.
+  icon:
+    logo: material/bank
+  features: [content.code.copy, navigation.footer, navigation.sections, search.highlight, toc.follow]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate }
+extra_css: [docs/site.css]
+markdown_extensions:
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: { permalink: true }
+plugins:
+  - search:
+      separator: '[\s\-,:!=\[\]()"/.]+' # With the dot, `get_balance` finds `SyncBankClient.get_balance`.
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            extensions: [docs/griffe_extension.py]
+            filters: ["!^_", "!^to_dict$"]
+            heading_level: 3
+            line_length: 80
+            members_order: source
+            merge_init_into_class: true
+            docstring_options: { ignore_init_summary: true }
+            docstring_section_style: list
+            separate_signature: true
+            show_bases: false
+            show_if_no_docstring: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            signature_crossrefs: true
 validation:
+  absolute_links: warn
   anchors: warn
   omitted_files: warn
+  unrecognized_links: warn
 not_in_nav: |
   /clients/
   /deploy/
@@ -15,10 +55,19 @@ nav:
   - Home: README.md
   - Contents: docs/index.md
   - Use:
+      - Tutorial: docs/tutorial.md
+      - Python guide: docs/python.md
+      - Recipes: docs/recipes.md
+      - Embedded: docs/embedded.md
+      - Test your code: docs/test-your-code.md
+      - A marketplace: examples/marketplace/README.md
       - Transactions: docs/transactions.md
+      - Holds: docs/holds.md
       - Batches: docs/batch.md
       - History: docs/history.md
+      - Parquet: docs/parquet.md
       - gRPC: docs/grpc.md
+      - Several clusters: docs/several-clusters.md
   - Operate:
       - Deploy: docs/deploy.md
       - Security: docs/security.md
@@ -29,6 +78,7 @@ nav:
       - Backup and recovery: docs/backup-and-recovery.md
   - Reference:
       - Guarantees: docs/guarantees.md
+      - Python API: docs/python-api.md
       - bankctl: docs/bankctl.md
       - bankd: docs/bankd.md
       - Configuration: docs/configuration.md

@@ -1,15 +1,33 @@
 """Build the site from the top of the repository, because pages link to files beside docs/."""
 
+import re
 import subprocess
 from pathlib import Path
 
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parent.parent
-PUBLISHED = ("*.md", "*.svg", "*.sql", "LICENSE", "Dockerfile", "clients", "deploy", "proto")
+PUBLISHED = (
+    "*.md",
+    "*.svg",
+    "*.png",
+    "docs/*.css",
+    "*.sql",
+    "LICENSE",
+    "Dockerfile",
+    "clients",
+    "deploy",
+    "examples",
+    "proto",
+)
 
 
 def on_files(files, config):
     tracked = subprocess.check_output(["git", "ls-files", *PUBLISHED], cwd=ROOT, text=True).splitlines()
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
     return Files([*of_theme, *(File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in tracked)])
+
+
+def on_page_content(html, **kwargs):
+    """Remove the dash that mkdocstrings puts behind a field without a description."""
+    return re.sub(r'–\s*<div class="doc-md-description">\s*</div>', "", html)

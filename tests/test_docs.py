@@ -64,7 +64,9 @@ def anchors(page):
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize(
+    "page", [*PAGES, *ROOT.glob("examples/*/README.md")], ids=lambda page: str(page.relative_to(ROOT))
+)
 def test_links_and_named_files_exist(page):
     text = page.read_text()
     missing = []
@@ -98,6 +100,8 @@ def understand(line):
             assert re.search(rf"^{words[0]}:", (ROOT / "Makefile").read_text(), re.MULTILINE)
         case "curl":
             assert urlsplit(words[-1]).path in PAGES_SERVED
+        case "pip" | "pytest" | "python" | "python3":
+            pass  # These are the tutorial's and the README's, which tests/manual runs.
         case _:
             assert program in {".", "cd", "export", "kill", "mkdir"}, "say here how this is checked"
 
@@ -115,31 +119,24 @@ def run_python(page, server):
     return code
 
 
-def test_python_of_the_readme_runs_as_it_stands(capsys):
+@pytest.mark.parametrize("page", ["transactions.md", "holds.md"])
+def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
     with FakeServer() as server:
-        server.bank.open_account("bob", 0)  # from the section before
-        run_python(ROOT / "README.md", server)
-    printed = capsys.readouterr().out.splitlines()
-    assert [line.partition(" ")[2] for line in printed] == ["paid"] * 100
-    assert server.bank.ledger.read(GetBalance("tax")).balance == 10_00
-
-
-def test_python_of_the_page_on_transactions_prints_what_its_comments_say(capsys):
-    with FakeServer() as server:
-        code = run_python(ROOT / "docs" / "transactions.md", server)
+        code = run_python(ROOT / "docs" / page, server)
     said = re.findall(r"print\(.*\)  # (.*)", code)
     assert said
     assert capsys.readouterr().out.splitlines() == said
 
 
-def test_commands_of_the_page_on_transactions_succeed_one_after_the_other():
-    lines = "".join(blocks(ROOT / "docs" / "transactions.md", "sh")).splitlines()
+@pytest.mark.parametrize(("page", "balance"), [("transactions.md", 155_00), ("holds.md", 338_00)])
+def test_commands_of_a_page_succeed_one_after_the_other(page, balance):
+    lines = "".join(blocks(ROOT / "docs" / page, "sh")).splitlines()
     with FakeServer() as server:
         server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
         for line in lines:
             ran = bankctl(*shlex.split(line)[1:], environ={"BANKCTL_ENDPOINTS": server.address})
             assert (ran.exit, ran.err) == (Exit.OK, ""), line
-    assert server.bank.ledger.read(GetBalance("ann")).balance == 155_00
+    assert server.bank.ledger.read(GetBalance("ann")).balance == balance
 
 
 def test_reference_of_bankctl_is_what_its_table_says():
