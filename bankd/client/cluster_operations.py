@@ -71,6 +71,8 @@ class ClusterOperations(Client, Protocol):
         """Transfer leadership to the voter `target`, or to the most up-to-date one, and return once it leads.
 
         Raises:
+          BankError: with the reason LEADERSHIP_NOT_MOVED, if the target cannot lead, or does not take over within an
+            election timeout. A node that has just started applies its log first, so try again.
           OutcomeUnknown: the answer was lost. `node_status` says who leads.
         """
         return await _run(self, cluster_calls.transfer_leader(target), None, timeout_s)

@@ -5,7 +5,7 @@ import pytest
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
 from bankd.types import NodeId
-from tests.processes.harness.clusters import SETTINGS, judged, start_missing
+from tests.processes.harness.clusters import SETTINGS, judged, make_leader, start_missing
 from tests.processes.harness.load import ACCOUNTS
 from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 
@@ -57,7 +57,7 @@ def test_cluster_grows_to_five_is_replaced_node_by_node_and_shrinks_to_three_und
         add(alone, admin, N4, N5)
         for old, new in ((N1, N6), (N2, N7), (N3, N8), (N4, N9)):
             alone.join(new)
-            admin.transfer_leader(old)  # the leader is the hardest to replace
+            make_leader(operator, old)  # the leader is the hardest to replace
             renew(old, new)
             load.wait_answered(50)
             if new in (N6, N8):

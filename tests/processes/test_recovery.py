@@ -16,7 +16,7 @@ from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
 from tests.offline.directories import compacted
 from tests.offline.test_restore import config_file
-from tests.processes.harness.clusters import N1, N2, N3, SETTINGS, edit, encrypt, start_missing
+from tests.processes.harness.clusters import N1, N2, N3, SETTINGS, edit, encrypt, make_leader, start_missing
 from tests.processes.harness.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes
@@ -112,7 +112,7 @@ def test_lost_disk_is_replaced_where_nodes_require_tls_and_tokens(tmp_path):
 def test_lost_majority_is_given_up_for_what_a_survivor_has(cluster):
     files = {node: str(process.config_path) for node, process in cluster.nodes.items()}
     with cluster.client() as client:
-        client.cluster.transfer_leader(N1)  # a survivor that followed might lack what the two others agreed upon
+        make_leader(client, N1)  # a survivor that followed might lack what the two others agreed upon
     lose(cluster, N2, N3)
     code, shown = typed(cluster.directory, "", "recover", files[N3])
     assert (code, "run bankd force-new-cluster CONFIG there" in shown) == (Exit.UNAVAILABLE, True), shown

@@ -30,6 +30,7 @@ from tests.processes.harness.clusters import (
     SETTINGS,
     first_index_kept,
     judged,
+    make_leader,
     open_accounts,
     status_of,
     wait_caught_up,
@@ -239,7 +240,7 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
             for version, node_ids in ((TODAY, list(cluster.nodes)), (early, [N1]), (TODAY, [N1])):
                 for node_id in node_ids:
                     replace(cluster, node_id, version)
-                    client.cluster.transfer_leader(node_id)
+                    make_leader(client, node_id)
                     for tx_id, steps in (("order", checkout), ("deposit", deposit)):
                         with pytest.raises(BankError) as refusal:
                             client.submit(steps, tx_id=tx_id)
@@ -251,7 +252,7 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
             replace(cluster, N1, TODAY)  # it gets the transaction and the hold in a snapshot
             check_digests(client, cluster.endpoints)
         assert client.get_balance("fees").balance == 3
-        client.cluster.transfer_leader(N1)
+        make_leader(client, N1)
         assert client.capture("deposit").amount == 50
 
 

@@ -82,6 +82,23 @@ def wait_caught_up(cluster, node_id):
     )
 
 
+def make_leader(client, node_id):
+    """Ask until a node leads.
+
+    The leader gives its target one election timeout. A node that has just started may need longer to apply its log.
+    """
+
+    def has_taken_over():
+        try:
+            return client.cluster.transfer_leader(node_id).leader_id == node_id
+        except BankError as error:
+            if error.reason != "LEADERSHIP_NOT_MOVED":
+                raise
+            return False
+
+    wait_until(f"{node_id} takes over", has_taken_over)
+
+
 def first_index_kept(cluster, node_id):
     """What the log on a node's disk begins with, at the earliest."""
     segments = (cluster.directory / node_id / "wal").glob("*.wal")
