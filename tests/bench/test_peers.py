@@ -13,6 +13,7 @@ from bench.peers.__main__ import compare
 from bench.peers.books import check_card_payments
 from bench.peers.comparison import OURS, ROWS, Comparison
 from bench.peers.system import Measured, SystemFailed
+from tests.requirements import lacks
 
 PROGRESS = """\
 pgbench (15.18 (Debian 15.18-0+deb12u1))
@@ -161,7 +162,7 @@ def server():
     try:
         postgres.programs_of_postgres()
     except SystemFailed as error:
-        pytest.skip(f"PostgreSQL: {error}")
+        lacks(f"PostgreSQL: {error}")
     with TemporaryDirectory() as name:
         Path(name).chmod(0o711)  # PostgreSQL runs as another user
         with postgres.running(Path(name, "postgres"), accounts=10) as running:
@@ -264,7 +265,7 @@ def members(tmp_path_factory):
         with etcd.running(tmp_path_factory.mktemp("peers") / "etcd") as running:
             yield running
     except SystemFailed as error:
-        pytest.skip(f"etcd: {error}")
+        lacks(f"etcd: {error}")
 
 
 @pytest.mark.long
