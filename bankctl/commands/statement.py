@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from datetime import datetime, time, tzinfo
 from functools import partial
+from itertools import chain, islice
 from time import time_ns
 from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.errors import refusal, usage
 from bankctl.outcomes import optional_columns, row_of
 from bankctl.periods import period
@@ -25,7 +26,7 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Listing, Record
 from bankctl.rows import HOLD, leg_columns, needs_wide
-from bankd.client import Account, Statement, StatementLine
+from bankd.client import Account, StatementLine
 from bankd.client.drivers.base import run_blocking
 from bankd.client.statements import Period, StatementReader, is_utc, local_rfc3339, next_month
 from bankd.errors import Exit
@@ -99,19 +100,29 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     name, own, since_ns, until_ns = account.account, own_values(account), span.since_ns, span.until_ns
     first = run_blocking(reader.first_part())
 
+    def all_lines() -> Iterator[StatementLine]:
+        yield from first.lines
+        while (part := run_blocking(reader.next_part())) is not None:
+            yield from part.lines
+
+    # These lines choose the columns. The first part would not do: it ends where the node's history files end, so a
+    # closed statement would change when its rows move there.
+    lines = all_lines()
+    first_lines = list(islice(lines, PAGE_ROWS))
+
     def rows() -> Iterator[Row]:
-        yield {**own, "time": since_ns, "entry": "opening balance", "balance": first.opening_balance}
-        part: Statement | None = first
-        while part is not None:
-            yield from (row_of_line(account, line) for line in part.lines)
-            balance, part = part.closing_balance, run_blocking(reader.next_part())
+        balance = first.opening_balance
+        yield {**own, "time": since_ns, "entry": "opening balance", "balance": balance}
+        for line in chain(first_lines, lines):
+            balance = line.balance
+            yield row_of_line(account, line)
         yield {**own, "time": until_ns, "entry": "closing balance", "index": first.index, "balance": balance}
 
     whole: Row = {"account": name, "since": since_ns, "until": until_ns}
     end = "now" if until_ns is None else for_people(until_ns, span.zone)
     zone = "" if is_utc(span.zone) else f" ({span.zone})"
     head = Record(PERIOD, whole, f"{name}, from {for_people(since_ns, span.zone)} to {end}{zone}")
-    sample = [own, *(row_of(line.transfer) for line in first.lines if line.transfer is not None)]
+    sample = [own, *(row_of(line.transfer) for line in first_lines if line.transfer is not None)]
     is_wide = wide or needs_wide(context, STATEMENT, sample, more=False)
     return Listing("lines", STATEMENT, rows(), head=head, is_wide=is_wide)
 

@@ -54,6 +54,17 @@ def test_no_statement_of_a_closed_month_changes_by_a_byte(server, ask):
     assert statements() == closed
 
 
+@pytest.mark.parametrize("output", ["csv", "text"])
+def test_a_closed_statement_keeps_its_columns_when_its_first_page_gets_shorter(ask, monkeypatch, output):
+    """A page ends where the history files end, and that place moves through a month after it was closed."""
+    ask("period close 2036-11")
+    line = f"statement acct1 --month 2036-11 -o {output}"
+    closed = ask(line).out
+    assert "2036-12-24" in closed
+    monkeypatch.setattr("bankd.client.statements.PAGE_TRANSFERS_MAX", 1)
+    assert ask(line).out == closed
+
+
 def test_periods_are_listed_and_one_that_is_closed_already_gets_a_warning(ask):
     ask("period close 2036-10")
     ask("submit --leg 'close_period 2036-11-15' --leg 'transfer acct1 acct2 1'")
