@@ -173,7 +173,7 @@ CSV files name their columns (from, to, amount, and optionally tx_id, memo, refe
 Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON lines have amounts in minor units:
 {"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
 and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
-Parquet files need the extra bank-cluster[parquet], and --units if their amounts are integers or floats.
+Parquet files need the extra bank-cluster[parquet], and --units if their amounts are whole numbers or floats.
 
 An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:

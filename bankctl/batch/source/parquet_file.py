@@ -8,6 +8,7 @@ Amounts are written as exact texts, and the type of their column says what they 
 |---|---|
 | text, or a decimal with digits after the point | 1250.00, as in CSV, unless the user states minor units |
 | integer, float, or a decimal without such digits | what the user states, since both meanings are common |
+| text, if all amounts of the file are whole numbers | what the user states: our own JSON has minor units as text |
 | integer, in a file of `bankctl export` | 12.50: the file has minor units, and names their exponent |
 
 Limits: the file and its lines each have at most FILE_BYTES_MAX when they are unpacked.
@@ -49,6 +50,7 @@ _OF_PAYMENT: Final = (
     *(column.name for column in AS_WRITTEN),
 )
 _PANDAS_INDEX: Final = re.compile(r"__index_level_[0-9]+__")
+_WHOLE_NUMBER: Final = re.compile(r"\s*[-+]?[0-9]+\s*")
 _UNITS: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
 
 Row = dict[str, Any]
@@ -82,6 +84,8 @@ def to_lines(content: bytes, units: str | None, ignored: Iterable[str], *, of_ac
             return _exported(file, units, of_accounts=of_accounts)
         amounts = set(AMOUNTS).difference(ignored)
         content = _joined(_rows(file, lambda name, column: _amounts(name, column, units), amounts))
+        if units is None and _has_only_whole_numbers(file, amounts):
+            raise Unreadable("does not say what its amounts count, because all are whole numbers", _UNITS)
     except (pa.ArrowException, OSError, UnicodeDecodeError) as error:
         why = str(error).partition("\n")[0].rpartition("': ")[2]
         raise Unreadable(f"cannot be read as Parquet: {why:.200}", "write or copy it again") from None
@@ -94,6 +98,18 @@ def _check_file(file: pq.ParquetFile) -> None:
         raise Unreadable("has two columns with the same name", "delete one")
     if sum(group.total_byte_size for group in groups) > FILE_BYTES_MAX:
         raise _too_large()
+
+
+def _has_only_whole_numbers(file: pq.ParquetFile, amounts: set[str]) -> bool:
+    """Whether no amount has decimals or a currency, and at least one is not 0. Words such as "none" do not count."""
+    names, is_found = [name for name in file.schema_arrow.names if to_key(name) in amounts], False
+    for batch in file.iter_batches(CONVERTED_ROWS, columns=names, use_threads=False):
+        for cell in [str(cell) for column in batch.columns for cell in _values(column)]:
+            if _WHOLE_NUMBER.fullmatch(cell):
+                is_found = is_found or Decimal(cell) != 0
+            elif any(map(str.isdigit, cell)):
+                return False
+    return is_found
 
 
 def _too_large() -> Unreadable:

@@ -43,6 +43,8 @@ def parquet(columns):
         ([Decimal("2.00"), Decimal("11.00")], ""),
         ([Decimal("2.000"), Decimal("11.000")], ""),
         (["2,00", " 11"], ""),
+        (["2", "11"], "--units major"),
+        (["200", "1100"], "--units minor"),
         ([2, 11], "--units major"),
         ([2.0, 11.0], "--units major"),
         ([200, 1100], "--units minor"),
@@ -65,6 +67,7 @@ def test_amounts_of_each_type_give_the_ids_and_the_report_of_csv(ask, amounts, f
         ([2, 11], "", "does not say what the numbers in amount count"),
         ([2.5, 11.0], "", "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"),
         ([Decimal(2), Decimal(11)], "", "does not say what the numbers in amount count"),
+        (["200", "1100"], "", "does not say what its amounts count"),  # as in the JSON that bankctl writes
         ([1.0, 0.1 + 0.2], "--units major", "-:2: amount: the float 0.30000000000000004 may not be"),
         ([1.0, 1e13], "--units major", "-:2: amount: the float"),
         ([1.0, inf], "--units minor", "-:2: amount: the float inf"),
@@ -121,7 +124,7 @@ def test_decimals_are_those_of_the_accounts_currency(ask, server):
 
 @long
 def test_file_that_cannot_be_used_is_named(ask, server, pa, monkeypatch):
-    good = PAIR | {"amount": ["1", "2"]}
+    good = PAIR | {"amount": ["1.00", "2.00"]}
     for content, said in (
         (parquet(good)[:-20], "- cannot be read as Parquet"),
         (CSV, "- cannot be read as Parquet"),
@@ -145,6 +148,17 @@ def test_accounts_are_those_of_csv(ask):
     assert "what the numbers in initial_balance count" in ask("account import -", stdin=file).err
     assert ask("account import - --units major", stdin=file).err == "2 rows: 2 opened\n"
     assert ask("account import - --format csv", stdin=text).err == "2 rows: 2 already opened\n"
+
+
+@long
+def test_texts_need_units_unless_one_amount_of_the_file_shows_them(ask, monkeypatch):
+    def imported(*balances):
+        file = parquet({"account": ["ann", "bob"], "initial_balance": balances, "floor": ["none", None]})
+        return ask("account import - --dry-run", stdin=file)
+
+    monkeypatch.setattr("bankctl.batch.source.parquet_file.CONVERTED_ROWS", 1)
+    assert "add --units major" in imported("1250", "0").err
+    assert imported("1250", "0.50").exit is imported("0", "0").exit is Exit.OK
 
 
 @long
