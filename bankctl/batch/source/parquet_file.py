@@ -145,7 +145,7 @@ def _account(row: Row) -> Row:
 
 def _joined(rows: Iterable[Row]) -> bytes:
     """A row without any value becomes an empty line, so that each line has the number of its row."""
-    lines, encode = BytesIO(), json.JSONEncoder(separators=(",", ":"), default=str).encode
+    lines, encode = BytesIO(), json.JSONEncoder(separators=(",", ":"), default=_text).encode
     for row in rows:
         is_empty = all(value is None for value in row.values())
         lines.write(b"\n" if is_empty else f"{encode(row)}\n".encode())
@@ -187,16 +187,25 @@ def _values(column: pa.Array) -> list[Any]:
     if pa.types.is_temporal(column.type):  # Python has no value for nanoseconds, and no column is of such a type
         return column.is_valid().to_pylist()  # type: ignore[no-any-return]
     if pa.types.is_map(column.type):
-        return [
-            dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else pairs or None for pairs in column.to_pylist()
-        ]
+        return [_map(pairs) if pairs else None for pairs in column.to_pylist()]
     return [(cell or None) if type(cell) is str else _value(cell) for cell in column.to_pylist()]
+
+
+def _map(pairs: list[tuple[object, object]]) -> object:
+    """Return a map as an object for JSON. With a repeated key it stays a list, which the readers refuse."""
+    by_key = {_text(key): value for key, value in pairs}
+    return by_key if len(by_key) == len(pairs) else pairs
+
+
+def _text(value: object) -> str:
+    """Return a value as text. Bytes that are not UTF-8 are refused later, with their row."""
+    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)
 
 
 def _value(cell: object) -> object:
     match cell:
         case bytes():
-            return cell.decode(errors="surrogateescape") or None  # what is not UTF-8 is refused with its row
+            return _text(cell) or None
         case UUID():
             return str(cell)
         case float() | Decimal():

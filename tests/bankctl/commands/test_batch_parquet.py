@@ -110,6 +110,23 @@ def test_other_columns_give_what_csv_gives(ask, pa):
 
 
 @long
+def test_labels_of_bytes_are_read_as_texts(ask, pa):
+    expected = ask("batch - --format csv --dry-run -o json", stdin=b"from,to,amount,labels\nacct1,acct2,1.00,a=b\n")
+    assert expected.exit is Exit.OK
+    row, of_bytes = {"from": ["acct1"], "to": ["acct2"], "amount": ["1.00"]}, pa.map_(pa.binary(), pa.binary())
+    for labels in ([{"a": b"b"}], pa.array([[(b"a", b"b")]], of_bytes)):
+        assert ask("batch - --dry-run -o json", stdin=parquet(row | {"labels": labels})) == expected
+    assert "-:1: labels: " in ask("batch -", stdin=parquet(row | {"labels": [{"a": b"\xe9"}]})).err
+
+
+@long
+def test_map_whose_keys_are_not_texts_can_be_ignored(ask, pa):
+    rates = pa.array([[(date(2026, 1, 1), 1)], None], pa.map_(pa.date32(), pa.int8()))
+    file = parquet(PAIR | {"amount": ["1.00", "2.00"], "rates": rates})
+    assert ask("batch - --ignore rates", stdin=file).exit is Exit.OK
+
+
+@long
 def test_decimals_are_those_of_the_accounts_currency(ask, server):
     with SyncBankClient(server.address) as bank:
         for code, exponent in (("JPY", 0), ("KWD", 3)):
