@@ -214,6 +214,14 @@ def test_each_large_batch_of_an_entry_is_decided_by_sums_and_indexed_as_a_run_in
     assert bank.balance("b") == 3 * LARGE_BATCH_ROWS + 1
 
 
+@pytest.mark.parametrize("sent", ["t1", "t2", "t3"])
+def test_a_large_batch_does_not_pay_a_row_again_that_was_sent_alone(sent):
+    bank = bank_with(2)
+    bank.submit((sent, "a", "b", 1))
+    bank.submit(*[(tx_id, "a", "b", 1) for tx_id in ("t1", "t2", "t3")])
+    assert bank.balance("b") == 103
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_the_cache_finds_the_numbers_that_the_dict_has_while_accounts_are_opened(seed):
     """Ids begin alike and end at each width of the cache, so a cut id would be taken for another."""
