@@ -4,13 +4,12 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from bankd.demo.local_cluster import answers, free_ports
+from bankd.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import CannotEmbed, Exit
 from tests.bankctl.harness import bankctl
@@ -48,15 +47,11 @@ class Reader:
             subprocess.run([*([sys.executable, "-m"] if program == "bankd" else []), program, *words], check=True)
 
     def serve(self, folder, *flags):
-        """The default address is replaced by a flag, over which those of the page win."""
+        """Like a shell, this does not wait. A flag replaces the default address, and those of the page win over it."""
         flags = ["--set", f"listen.address={self.addresses[7401]}", *flags]
         server = self._stack.enter_context(subprocess.Popen([sys.executable, "-m", "bankd", "serve", folder, *flags]))
         self._stack.callback(server.kill)
         self.servers[folder] = server
-        address = [flag for flag in flags if flag.startswith("listen.address=")][-1].partition("=")[2]
-        while not answers(address):
-            assert server.poll() is None
-            time.sleep(0.05)
 
 
 @pytest.fixture
