@@ -9,6 +9,7 @@ connects the two. So the calls, the errors, the files and the syncs are those of
 
 import os
 import re
+import select
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -91,6 +92,10 @@ def make_node(
     """
     if sys.platform == "win32":
         raise CannotEmbed("an embedded bank needs Linux or macOS (on Windows use WSL, or the URL of a server)")
+    if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
+        raise CannotEmbed(
+            "an embedded bank cannot run under gevent or eventlet (run `bankd serve FOLDER`, and open its URL)"
+        )
     if not __debug__:
         raise CannotEmbed("a bank guards its state with assertions (run Python without -O and PYTHONOPTIMIZE)")
     name = os.fspath(where)

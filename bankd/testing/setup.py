@@ -1,6 +1,7 @@
 """Make the bank of one test from its marker, hand out its clients, and end it."""
 
 import os
+import select
 import shlex
 import sys
 from typing import Any, Final
@@ -9,6 +10,8 @@ import pytest
 
 if sys.platform == "win32":
     pytest.fail("the bank of a test needs Linux or macOS (on Windows use WSL)", pytrace=False)
+if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
+    pytest.fail("the bank of a test cannot run under gevent or eventlet (test without monkey patching)", pytrace=False)
 
 from bankd.client.core.arguments import whole
 from bankd.testing.clients import FaultyBank, MemoryBank, SyncFaultyBank, SyncMemoryBank

@@ -125,6 +125,27 @@ def test_windows_opens_urls_and_says_what_a_folder_needs(folder):
     assert "needs Linux or macOS" in python(imitating("win32"), "-c", OPENS, folder).stdout
 
 
+AS_UNDER_GEVENT = "import select; del select.epoll\n"  # eventlet removes it, too.
+
+
+@pytest.mark.long
+def test_program_under_gevent_opens_urls_and_is_told_to_serve_a_folder(folder):
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    with open_bank(folder, listen=address):
+        assert python({}, "-c", AS_UNDER_GEVENT + OPENS, f"bank://{address}").stdout == "1\n"
+    assert "under gevent or eventlet" in python({}, "-c", AS_UNDER_GEVENT + OPENS, folder).stdout
+
+
+@pytest.mark.long
+def test_fixture_says_that_it_cannot_run_under_gevent(tmp_path):
+    test = tmp_path / "test_patched.py"
+    test.write_text(AS_UNDER_GEVENT + "def test_bank(bank): pass")
+    ran = python(
+        {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, "-m", "pytest", "-p", "bankd.testing.plugin", "--tb=short", test
+    )
+    assert "under gevent or eventlet" in ran.stdout
+
+
 @pytest.mark.long
 def test_python_without_assertions_is_refused(folder):
     assert "without -O" in python({}, "-O", "-c", OPENS, folder).stdout

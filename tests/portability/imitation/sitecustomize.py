@@ -55,6 +55,7 @@ def imitate_macos():
     real_fcntl, fcntl.fcntl, fcntl.F_FULLFSYNC = fcntl.fcntl, fcntl_with_full_sync, F_FULLFSYNC
     sys.addaudithook(hide_proc)
     remove(socket, "TCP_KEEPIDLE")
+    select.kqueue = None  # Our code only checks that it exists.
 
 
 def imitate_windows():
