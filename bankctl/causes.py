@@ -14,7 +14,7 @@ from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
 from bankctl.printing.columns import currency_values, to_the_millisecond
-from bankctl.printing.limits import limit_text, used_text
+from bankctl.printing.limits import limit_text, use_text, used_text
 from bankctl.rows import money_of, transaction_id
 from bankd.client import Account, Hold, Transfer
 from bankd.errors import BankError
@@ -169,7 +169,21 @@ def _why_not_empty(name: str, account: Account | None) -> str:
     if account and (account.held or account.incoming):
         held, incoming = money_of(account, account.held), money_of(account, account.incoming)
         return f"{name} has open holds: {held} held, {incoming} incoming"
-    return f"the balance of {name} was not 0{'' if account and account.balance else ', or it had an open hold'}"
+    if account is None or not account.balance:
+        return f"the balance of {name} was not 0, or it had an open hold"
+    return f"the balance of {name} was not 0{_limit_on_sweep(account)}"
+
+
+def _limit_on_sweep(account: Account) -> str:
+    """Name a velocity limit that keeps a sweep from emptying the account. It only lowers the amount (K29)."""
+    for use in account.velocity if account.balance > 0 else ():
+        limit = use.limit
+        passes_amount = limit.amount is not None and use.amount + account.balance > limit.amount
+        passes_count = limit.count is not None and use.count >= limit.count
+        if limit.direction == "out" and (passes_amount or passes_count):
+            row = currency_values(account.currency, account.exponent)
+            return f", and a sweep cannot pass its limit {use_text(use, row)}"
+    return ""
 
 
 def _why_not_open(done: Transfer, known: Background) -> str:

@@ -142,8 +142,8 @@ class AccountOperations(Client, Protocol):
         """Close an account, so that no money enters or leaves it. `update_account` can open it again.
 
         With `sweep_to`, the same transaction first moves the balance to that account, and `legs[0].amount` says how
-        much that was. The sweep is a transfer like any other: it respects a floor above 0, and a freeze. Other errors
-        are those of `submit`.
+        much that was. The sweep is a transfer like any other: it respects a floor above 0, velocity limits and a
+        freeze. Other errors are those of `submit`.
 
         Raises:
           AccountNotEmpty: the balance is not 0, even after the sweep, or a hold from or to the account is open. Nothing

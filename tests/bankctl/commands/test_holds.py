@@ -485,3 +485,14 @@ def test_an_import_drops_no_limit_silently(ask, line, form):
         assert (ran.exit, ran.err.count("an import sets no velocity limits")) == (Exit.USAGE, 1)
         ran = asker(other)(f"account import - --format {form} --ignore velocity -o json", stdin=listed)
         assert (ran.exit, len(json.loads(ran.out)["rows"])) == (Exit.OK, 4)
+
+
+@pytest.mark.parametrize(
+    ("limit", "is_named"),
+    [("out/day=10.00", True), ("out/week=0x", True), ("out/day=9999.00+1x", False), ("in/day=10.00", False)],
+)
+def test_a_refused_closing_names_the_limit_that_stops_a_sweep(ask, limit, is_named):
+    ask(f"account update ann --velocity {limit}")
+    ran = ask("account close ann" + " --sweep-to hotel" * is_named)
+    assert "the balance of ann was not 0" in ran.err
+    assert (f"a sweep cannot pass its limit {limit} (used 0" in ran.err) == is_named
