@@ -86,6 +86,9 @@ def to_lines(content: bytes, units: str | None, ignored: Iterable[str], *, of_ac
         content = _joined(_rows(file, lambda name, column: _amounts(name, column, units), amounts))
         if units is None and _has_only_whole_numbers(file, amounts):
             raise Unreadable("does not say what its amounts count, because all are whole numbers", _UNITS)
+    except OverflowError:
+        where = "correct or delete the column that has it in a list, a map or a struct"
+        raise Unreadable("has a date or a duration that is out of range", where) from None
     except (pa.ArrowException, OSError, UnicodeDecodeError) as error:
         why = str(error).partition("\n")[0].rpartition("': ")[2]
         raise Unreadable(f"cannot be read as Parquet: {why:.200}", "write or copy it again") from None

@@ -127,6 +127,14 @@ def test_map_whose_keys_are_not_texts_can_be_ignored(ask, pa):
 
 
 @long
+def test_date_in_a_list_that_python_cannot_hold_is_refused(ask, pa):
+    days = pa.array([[3_000_000], None], pa.list_(pa.date32()))
+    ran = ask("batch -", stdin=parquet(PAIR | {"amount": ["1.00", "2.00"], "days": days}))
+    assert ran.exit is Exit.USAGE
+    assert "has a date or a duration that is out of range" in ran.err
+
+
+@long
 def test_decimals_are_those_of_the_accounts_currency(ask, server):
     with SyncBankClient(server.address) as bank:
         for code, exponent in (("JPY", 0), ("KWD", 3)):
