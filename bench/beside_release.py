@@ -38,7 +38,7 @@ RELEASE: Final = "526aefc"
 FILE_ROWS: Final = 262_000  # of a history file, in whole batches
 CALLERS: Final = 64
 SHORT_S: Final = 0.2
-SHORT_ROUNDS: Final = 3  # for each round of batches
+SHORT_ROUNDS: Final = 15  # for each round of batches; the ratio of a single one can be off by half
 IDLE_S: Final = 0.2
 IDLE_SHARE_MAX: Final = 0.1  # of one processor, for all three nodes
 
