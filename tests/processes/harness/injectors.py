@@ -237,8 +237,9 @@ def turn_read_only(stage):
     node = stage.cluster.nodes[N2]
     stage.journalled.fail()
     assert node.wait() == Exit.UNHEALTHY, node.log_tail()
-    # A sync that is under way when the journal fails, as that of a snapshot may be, gets another error.
-    assert re.search("error: DISK_FAILED: .*(read-only|sync failed: Input/output)", node.log_tail(), re.IGNORECASE)
+    # A call that is under way when the journal fails, such as the sync of a file or a directory, gets another error.
+    said = node.log_tail()
+    assert re.search("error: DISK_FAILED: .*(read-only|failed: Input/output)", said, re.IGNORECASE), said
     yield
     expect(node, Exit.UNHEALTHY, "DATA_DIR_UNUSABLE: .*[Rr]ead-only.*")
     stage.journalled.repair()
