@@ -12,10 +12,10 @@ from bankd.client.core.arguments import moment
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.options import ClientOptions
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import AT_ONCE, Settings, World, address_of
 from bankd.testing.stepper import THREAD, Stepper
-from bankd.testing.world.client import client_environment
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.world import AT_ONCE, Settings, World, address_of
 
 START: Final = datetime(2026, 1, 1, tzinfo=UTC)
 YEARS: Final = range(1972, 2200)  # well within what the ledger can record

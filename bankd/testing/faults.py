@@ -1,4 +1,4 @@
-"""Decide which call of a test meets which fault, and inject it with the injectors of `world/`.
+"""Decide which call of a test meets which fault, and inject it with the injectors of `in_process/`.
 
 A fault belongs to one call: it begins before the call is sent, and the cluster has recovered when the call returns. So
 a test needs no timing of its own, and can look at the bank right after the call.
@@ -19,8 +19,8 @@ from bankd.client.drivers.aio_driver import AioDriver
 from bankd.errors import BankError
 from bankd.simulator.world.random import Stream
 from bankd.testing.cluster import Cluster
-from bankd.testing.world.fault_sequence import FaultSequence
-from bankd.testing.world.faults import Faults
+from bankd.testing.in_process.fault_sequence import FaultSequence
+from bankd.testing.in_process.faults import Faults
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 
 __tracebackhide__ = True  # pytest leaves this module out of the traceback of a call's error.

@@ -20,8 +20,8 @@ import trio
 from trio.testing import MockClock
 
 from bankd.client.core.call_errors import closed_error
-from bankd.testing.world.scheduler import Scheduler
-from bankd.testing.world.world import World
+from bankd.testing.in_process.scheduler import Scheduler
+from bankd.testing.in_process.world import World
 
 __tracebackhide__ = True  # pytest leaves this module out of the traceback of a call's error.
 

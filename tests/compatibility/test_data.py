@@ -20,7 +20,7 @@ from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.offline.restore import INDEX_STEP
 from bankd.snapshot.backup_history import BackupHistory
 from bankd.snapshot.files import open_snapshot
-from bankd.testing.world.world import Settings, address_of
+from bankd.testing.in_process.world import Settings, address_of
 from bankd.types import TransferStatus
 from tests.compatibility.write_data import (
     BACKUPS,

@@ -23,7 +23,7 @@ import trio
 from bankd.client import NEVER, NO_FLOOR, Limit, TransactionRequest, TransferRequest, legs
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
-from bankd.testing.world.world import CLUSTER
+from bankd.testing.in_process.world import CLUSTER
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import FrameKind
 from bankd.wire.hello import Hello, PeerRole, encode_hello

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from bankd.testing.world.faults import Faults
-from bankd.testing.world.world import ELECTION_TIMEOUT_S, Settings
+from bankd.testing.in_process.faults import Faults
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings
 from tests.in_process.harness.verdict import judge
 from tests.in_process.harness.world import World, run
 

@@ -13,9 +13,9 @@ from bankd.simulator.history.decisions import Report
 from bankd.simulator.history.records import Record
 from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
-from bankd.testing.world.fault_sequence import FaultSequence
-from bankd.testing.world.faults import Faults
-from bankd.testing.world.world import NEVER, Settings
+from bankd.testing.in_process.fault_sequence import FaultSequence
+from bankd.testing.in_process.faults import Faults
+from bankd.testing.in_process.world import NEVER, Settings
 from bankd.types import NodeId
 from tests.in_process.harness.operator import Operator
 from tests.in_process.harness.verdict import judge

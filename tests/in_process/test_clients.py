@@ -8,7 +8,7 @@ import trio
 
 from bankd.config.settings import LimitsSection
 from bankd.simulator.history.records import BalanceFound, Moved
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.in_process.harness.client import OK, open_two
 

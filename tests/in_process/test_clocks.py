@@ -7,8 +7,8 @@ import trio
 
 from bankd.cluster_view import checks_of, view_of
 from bankd.node.driver.view import node_status
-from bankd.testing.world.host import EPOCH_NS
-from bankd.testing.world.world import ELECTION_TIMEOUT_S, address_of
+from bankd.testing.in_process.host import EPOCH_NS
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, address_of
 from tests.in_process.harness.client import open_two
 
 S = 10**9

@@ -7,7 +7,7 @@ from bankd.node.driver.view import node_status
 from bankd.node.peers.links import RETRY_S_MAX
 from bankd.simulator.history.records import Moved
 from bankd.simulator.world.plans.plan import DiskOdds
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.in_process.harness.client import OK, open_two
 
 pytestmark = pytest.mark.long

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from bankd.simulator.history.records import BalanceFound, Moved
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.in_process.harness.client import open_two
 
 LONG_S = 5 * ELECTION_TIMEOUT_S

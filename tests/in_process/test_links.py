@@ -7,7 +7,7 @@ from bankd.client.core.connection import SILENCE_S_MAX
 from bankd.driver.spare_appends import HOLD_NS_MAX
 from bankd.node.peers.links import OUTBOX_BYTES_MAX
 from bankd.simulator.history.records import BalanceFound, Moved
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind

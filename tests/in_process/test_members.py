@@ -11,7 +11,7 @@ import trio
 from bankd.errors import BankError, NodeRemoved
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import NodeId, Stale
 
 pytestmark = pytest.mark.long

@@ -10,7 +10,7 @@ from bankd.errors import HandshakeRefused, JoinRefused
 from bankd.node.driver.loop import monotonic_ns
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
-from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, NodeId, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from bankd.simulator.history.records import BalanceFound, Moved
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import LINEARIZABLE, NodeId
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind

@@ -7,7 +7,7 @@ import trio
 
 from bankd.offline.recover import serve_until_member
 from bankd.snapshot.start import as_joining
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.in_process.test_members import works
 
 

@@ -8,7 +8,7 @@ import trio
 
 from bankd.offline.restore import INDEX_STEP, restore
 from bankd.snapshot.files import open_snapshot
-from bankd.testing.world.world import ELECTION_TIMEOUT_S, Settings, address_of
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings, address_of
 from bankd.types import EXPIRIES_MAX, HoldState, LegKind
 from tests.in_process.harness.world import World, run
 from tests.snapshot.hotel import apply_next, hold, hotel

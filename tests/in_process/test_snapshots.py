@@ -11,7 +11,7 @@ from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.manager import SENT_BYTES
 from bankd.snapshot.start import open_disk
-from bankd.testing.world.world import address_of
+from bankd.testing.in_process.world import address_of
 from tests.in_process.harness.client import open_two
 
 SNAPSHOT_EVERY = 4

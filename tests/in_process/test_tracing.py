@@ -6,7 +6,7 @@ import trio
 from bankd.client.core import cluster_calls
 from bankd.pb import wire_pb2
 from bankd.simulator.history.records import Opened
-from bankd.testing.world.world import address_of
+from bankd.testing.in_process.world import address_of
 from bankd.tracing.spans import TRACE_BYTES_MAX
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Feature

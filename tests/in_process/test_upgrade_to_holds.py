@@ -7,7 +7,7 @@ import pytest
 from bankd.client import Limit, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEW
 from bankd.errors import BankError, VelocityExceeded
-from bankd.testing.world.world import Settings, address_of
+from bankd.testing.in_process.world import Settings, address_of
 from bankd.types import HoldState
 from tests.in_process.harness.world import World, run
 from tests.in_process.test_upgrades import N1, N2, N3, install

@@ -17,7 +17,7 @@ from bankd.cli import main
 from bankd.client import SyncBankClient
 from bankd.config import load_config
 from bankd.errors import BankError, NotAllowed
-from bankd.testing.world.world import CLUSTER
+from bankd.testing.in_process.world import CLUSTER
 from tests.compatibility.write_data import DATA
 from tests.processes.harness.clusters import NODES
 from tests.processes.harness.machines import Machines

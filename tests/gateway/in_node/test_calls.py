@@ -18,7 +18,7 @@ from bankd.node.grpc.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.monitor.health import Health
 from bankd.pb import bank_pb2
-from bankd.testing.world.world import Settings, config_of
+from bankd.testing.in_process.world import Settings, config_of
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method

@@ -14,7 +14,7 @@ from bankd.client.aio import ClusterAdmin
 from bankd.config.settings import ClusterSection
 from bankd.errors import BankError, NodeRemoved
 from bankd.status import MembershipReport
-from bankd.testing.world.world import CLUSTER, address_of
+from bankd.testing.in_process.world import CLUSTER, address_of
 from bankd.types import NodeId
 
 GAP_MS_MAX = 3_000

@@ -19,7 +19,7 @@ from bankd.snapshot.history_reads import HistoryFiles, apply_entry
 from bankd.snapshot.restore import Restored
 from bankd.snapshot.start import open_disk
 from bankd.storage.log.recovery import Recovered
-from bankd.testing.world.world import ELECTION_TIMEOUT_S, PATIENCE_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, PATIENCE_S
 from bankd.types import ROW_ID_CONFLICT, LogIndex
 from bankd.wire.entries import decode_batch
 

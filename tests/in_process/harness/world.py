@@ -14,12 +14,12 @@ from bankd.config.settings import (
     ClusterSection,
     LimitsSection,
 )
-from bankd.testing.world import world as base
-from bankd.testing.world.client import client_environment
-from bankd.testing.world.host import Host
-from bankd.testing.world.network import peer_host
-from bankd.testing.world.scheduler import Process, Scheduler
-from bankd.testing.world.world import AT_ONCE, CLUSTER, Settings, address_of, config_of
+from bankd.testing.in_process import world as base
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.host import Host
+from bankd.testing.in_process.network import peer_host
+from bankd.testing.in_process.scheduler import Process, Scheduler
+from bankd.testing.in_process.world import AT_ONCE, CLUSTER, Settings, address_of, config_of
 from bankd.types import NodeId
 from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
 from tests.in_process.harness.caller import Caller

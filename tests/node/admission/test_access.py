@@ -18,7 +18,7 @@ from bankd.errors import ConfigInvalid
 from bankd.node.admission.access import FILE_BYTES_MAX, Access
 from bankd.node.driver.view import node_status
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
-from bankd.testing.world.world import CLUSTER, LIMITS
+from bankd.testing.in_process.world import CLUSTER, LIMITS
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind

@@ -6,9 +6,9 @@ import trio
 
 from bankd.auth.roles import ADMINISTRATIVE, Role
 from bankd.client import BankClient
-from bankd.testing.world.client import client_environment
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.world import CLUSTER, address_of
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import CLUSTER, address_of
 from bankd.wire.client_codec import encode_digest
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method

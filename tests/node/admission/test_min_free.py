@@ -9,7 +9,7 @@ from bankd.config.settings import StorageSection
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import open_disk
-from bankd.testing.world.world import Settings, config_of
+from bankd.testing.in_process.world import Settings, config_of
 
 MIB = 2**20
 GIB = 2**30

@@ -20,9 +20,9 @@ from bankd.grpc_api.change_streams import PATH as WATCH_PATH
 from bankd.grpc_api.rpc_handlers import SERVICES
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.pb import bank_pb2, cluster_pb2, dry_run_pb2, ledger_pb2
-from bankd.testing.world.client import client_environment
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.world import AT_ONCE, CLUSTER, Settings, address_of
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import AT_ONCE, CLUSTER, Settings, address_of
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal

@@ -11,8 +11,8 @@ from bankd.node.driver.view import node_status
 from bankd.node.tasks.run import AGE_REFRESH_S
 from bankd.process.heap import collect_frozen_objects
 from bankd.storage.log.records import SECTOR_BYTES
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.world import ELECTION_TIMEOUT_S, address_of
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, address_of
 from bankd.types import Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame

@@ -18,11 +18,11 @@ from bankd.node.io.encryption import Encryption
 from bankd.node.io.tls_stream import LINGER_S, TlsStream, do_now
 from bankd.node.tasks.acceptor import HANDSHAKE_S
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
-from bankd.testing.world.client import client_environment
-from bankd.testing.world.faults import Faults
-from bankd.testing.world.network import make_pair
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S, address_of
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.faults import Faults
+from bankd.testing.in_process.network import make_pair
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S, address_of
 from bankd.tls.session import TlsSession, is_tls
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec

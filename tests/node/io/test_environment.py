@@ -12,7 +12,7 @@ from bankd.errors import AddressUnusable, DiskFailed
 from bankd.node.io.environment import close_in_thread, read_in_thread
 from bankd.node.io.error_text import innermost
 from bankd.node.io.sockets import connect_tcp, listen_tcp
-from bankd.testing.world.network import Network
+from bankd.testing.in_process.network import Network
 from tests.in_process.harness.world import run_world
 from tests.node.scenarios import in_world
 

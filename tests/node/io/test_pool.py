@@ -11,7 +11,7 @@ from trio.testing import wait_all_tasks_blocked
 from bankd.node.io.pool import BUFFERS_SHARES, CLIENT_IDLE_CHECKS_MAX, STALLED_CHECKS_MAX, Connections, own_time
 from bankd.node.io.sender import UNCOUNTED_BYTES, FrameSender
 from bankd.process.descriptors import ConnectionLimits
-from bankd.testing.world.network import WINDOW_BYTES, make_pair
+from bankd.testing.in_process.network import WINDOW_BYTES, make_pair
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import PeerRole

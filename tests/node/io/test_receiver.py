@@ -15,7 +15,7 @@ from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.receiver import CLIENT_BYTES, Reader, Receiver
 from bankd.node.io.sender import FrameSender
 from bankd.node.io.transport import TcpPoller, TcpTransport
-from bankd.testing.world.network import MemoryPoller, make_pair
+from bankd.testing.in_process.network import MemoryPoller, make_pair
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.methods import Method

@@ -17,7 +17,7 @@ from bankd.node.io.environment import system_environment
 from bankd.node.io.error_text import describe_error
 from bankd.node.io.resolver import LOOKUPS_MAX
 from bankd.node.serve import serve
-from bankd.testing.world.world import CLUSTER, Settings, config_of
+from bankd.testing.in_process.world import CLUSTER, Settings, config_of
 
 WAIT_S = 30  # a bound for a broken test, not a measure
 

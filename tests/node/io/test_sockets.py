@@ -13,7 +13,7 @@ from bankd.node.io.environment import system_environment
 from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.io.sockets import connect_tcp, is_refused
 from bankd.node.serve import serve
-from bankd.testing.world.world import CLUSTER, Settings, config_of
+from bankd.testing.in_process.world import CLUSTER, Settings, config_of
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame

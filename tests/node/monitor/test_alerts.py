@@ -24,7 +24,7 @@ from bankd.http.pages import Request
 from bankd.node.io.encryption import Encryption
 from bankd.node.monitor.metrics import node_metrics
 from bankd.process.memory import Memory
-from bankd.testing.world.world import CLUSTER
+from bankd.testing.in_process.world import CLUSTER
 from bankd.types import HOLDS_MAX, HOLDS_RESERVED
 from tests.in_process.harness.world import run_world
 from tests.requirements import needs

@@ -20,8 +20,8 @@ from bankd.node.driver.view import node_status
 from bankd.node.monitor.dashboard import Dashboard
 from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
-from bankd.testing.world.world import CLUSTER as CLUSTER_NAME
-from bankd.testing.world.world import address_of
+from bankd.testing.in_process.world import CLUSTER as CLUSTER_NAME
+from bankd.testing.in_process.world import address_of
 from tests.http.asking import Asker
 from tests.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.node.scenarios import in_world

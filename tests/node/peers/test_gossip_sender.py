@@ -21,7 +21,7 @@ from bankd.core.gossip.messages import (
 from bankd.node.io.environment import system_environment
 from bankd.node.io.receiver import Receiver
 from bankd.node.peers.gossip_sender import MESSAGES_WAITING_MAX, PONG_TIMEOUT_S, GossipSender
-from bankd.testing.world.network import MemoryPoller, make_pair
+from bankd.testing.in_process.network import MemoryPoller, make_pair
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method

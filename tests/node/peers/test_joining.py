@@ -7,7 +7,7 @@ from bankd.config.settings import ClusterSection
 from bankd.node.io.environment import system_environment
 from bankd.node.peers.joining import wait_admission
 from bankd.process.logging_setup import REPEATED_EVERY_S
-from bankd.testing.world.world import Settings, config_of
+from bankd.testing.in_process.world import Settings, config_of
 
 
 async def test_seed_that_does_not_answer_is_logged_every_ten_minutes(autojump_clock, caplog):

@@ -16,7 +16,7 @@ from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.links import FORWARDING_BYTES_MAX, REDIAL_S, PeerLink
 from bankd.simulator.world.random import Stream
-from bankd.testing.world.network import MemoryPoller, make_pair
+from bankd.testing.in_process.network import MemoryPoller, make_pair
 from bankd.types import Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello

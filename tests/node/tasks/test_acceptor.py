@@ -12,7 +12,7 @@ from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.process.descriptors import connection_limits
 from bankd.process.logging_setup import LINES_PER_SECOND_MAX
-from bankd.testing.world.world import CLUSTER, ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind, encode_frame

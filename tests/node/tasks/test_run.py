@@ -1,6 +1,6 @@
 """An orderly end: every accepted call is answered, and every client gets a GOAWAY."""
 
-from bankd.testing.world.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method

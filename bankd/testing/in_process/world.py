@@ -23,10 +23,10 @@ from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.node.driver.node import Node
 from bankd.simulator.world.plans.plan import DiskOdds
-from bankd.testing.world.host import Host
-from bankd.testing.world.network import LATENCY_S_MAX, Network
-from bankd.testing.world.timers import Timers
-from bankd.testing.world.trace import Trace
+from bankd.testing.in_process.host import Host
+from bankd.testing.in_process.network import LATENCY_S_MAX, Network
+from bankd.testing.in_process.timers import Timers
+from bankd.testing.in_process.trace import Trace
 from bankd.types import NodeId
 
 CLUSTER = "test"

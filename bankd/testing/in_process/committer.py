@@ -19,8 +19,8 @@ from bankd.node.io.disk import OnDurable, OnFailed
 from bankd.simulator.world.disk import SimDisk
 from bankd.storage.log.records import Write, data_size
 from bankd.storage.log.wal import Wal, log_write
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.timers import Timers
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.timers import Timers
 
 NS_PER_S = 1e9
 

@@ -12,9 +12,9 @@ import trio
 
 from bankd.auth.limits import Places
 from bankd.errors import DiskFailed
-from bankd.testing.world.host import FREE_BYTES
-from bankd.testing.world.network import Path
-from bankd.testing.world.world import World
+from bankd.testing.in_process.host import FREE_BYTES
+from bankd.testing.in_process.network import Path
+from bankd.testing.in_process.world import World
 from bankd.types import NodeId
 from bankd.wire.methods import Method
 

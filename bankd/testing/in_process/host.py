@@ -22,9 +22,9 @@ from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import Opened
 from bankd.storage.log.wal import Wal
-from bankd.testing.world.committer import NS_PER_S, LoopCommitter
-from bankd.testing.world.network import MemoryPoller, Network
-from bankd.testing.world.scheduler import Process
+from bankd.testing.in_process.committer import NS_PER_S, LoopCommitter
+from bankd.testing.in_process.network import MemoryPoller, Network
+from bankd.testing.in_process.scheduler import Process
 
 EPOCH_NS = 1_700_000_000_000_000_000
 FREE_BYTES = 2**40

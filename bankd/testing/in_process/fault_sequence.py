@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from bankd.simulator.world.random import Stream
-from bankd.testing.world.faults import Faults
-from bankd.testing.world.world import World
+from bankd.testing.in_process.faults import Faults
+from bankd.testing.in_process.world import World
 from bankd.types import NodeId
 
 LASTS_MS_MAX = 5_000

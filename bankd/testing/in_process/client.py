@@ -6,9 +6,9 @@ from anyio.abc import ByteStream
 
 from bankd.client.drivers.environment import Environment
 from bankd.simulator.world.random import Stream
-from bankd.testing.world.host import EPOCH_NS
-from bankd.testing.world.network import End, Network
-from bankd.testing.world.scheduler import Process
+from bankd.testing.in_process.host import EPOCH_NS
+from bankd.testing.in_process.network import End, Network
+from bankd.testing.in_process.scheduler import Process
 
 
 class WireStream(ByteStream):

@@ -22,9 +22,9 @@ from trio.lowlevel import ParkingLot, checkpoint
 
 from bankd.node.io.transport import Receive, Transport
 from bankd.simulator.world.random import Stream
-from bankd.testing.world.scheduler import Process
-from bankd.testing.world.timers import Timers
-from bankd.testing.world.trace import Trace
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.timers import Timers
+from bankd.testing.in_process.trace import Trace
 
 WINDOW_BYTES = 64 * 1024
 BACKLOG = 128
