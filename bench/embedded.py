@@ -41,7 +41,7 @@ CREATE INDEX by_target ON transfers (target);
 FIRST_TRANSFER: Final = """
 import sys, time
 began = time.perf_counter()
-from bankd.embedded import open_bank
+from bankd.embedded import node, open_bank
 imported = time.perf_counter()
 with open_bank(sys.argv[1]) as bank:
     bank.create_account("ann", initial_balance=1)
@@ -109,7 +109,7 @@ def compare(folder: Path, rounds: int, transfers: int) -> str:
     for number in range(rounds):
         printed = subprocess.check_output([sys.executable, "-c", FIRST_TRANSFER, folder / f"new-{number}"])
         import_s, first_s = map(float, printed.split())
-        table.add("import of `bankd.embedded`", "ms", import_s * 1e3)
+        table.add("import of `bankd.embedded`, with its node", "ms", import_s * 1e3)
         table.add("then a new folder, two accounts and a transfer", "ms", first_s * 1e3)
     return table.text()
 

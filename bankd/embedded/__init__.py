@@ -14,18 +14,19 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
 
 from bankd.client.options import SCHEME, FilePath
+from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import CannotEmbed
-
-if sys.platform != "win32":  # There no node can be imported, but URLs work.
-    from bankd.embedded.node import EmbeddedNode
+from bankd.types import ReadMode
 
 if TYPE_CHECKING:
     from bankd.client.aio import BankClient
+    from bankd.client.drivers.environment import Environment
+    from bankd.embedded.node import EmbeddedNode
 
 __all__ = ["MEMORY", "open_bank", "open_bank_async"]
 
@@ -35,8 +36,33 @@ _URL: Final = re.compile(r"\s*[A-Za-z][A-Za-z0-9+.-]+:/")  # One slash is enough
 _ADDRESS: Final = re.compile(r"[^/]+:[0-9]+")
 
 
+class Options(TypedDict, total=False):
+    """The arguments of `SyncBankClient` that `open_bank` passes on."""
+
+    cluster: str | None
+    timeout_s: float
+    retry: RetryPolicy
+    read: ReadMode
+    max_in_flight: int
+    ca: FilePath | None
+    certificate: FilePath | None
+    key: FilePath | None
+    token: str
+    id_prefix: str
+
+
+class AsyncOptions(Options, total=False):
+    """The arguments of `BankClient` that `open_bank_async` passes on."""
+
+    environment: "Environment"
+
+
 def open_bank(
-    where: FilePath, *, listen: str | None = None, settings: Mapping[str, object] | None = None, **options: Any
+    where: FilePath,
+    *,
+    listen: str | None = None,
+    settings: Mapping[str, object] | None = None,
+    **options: Unpack[Options],
 ) -> SyncBankClient:
     """Open a bank, and return a blocking client of it. Use it in a `with` block, or call `close`.
 
@@ -64,7 +90,11 @@ def open_bank(
 
 
 def open_bank_async(
-    where: FilePath, *, listen: str | None = None, settings: Mapping[str, object] | None = None, **options: Any
+    where: FilePath,
+    *,
+    listen: str | None = None,
+    settings: Mapping[str, object] | None = None,
+    **options: Unpack[AsyncOptions],
 ) -> "BankClient":
     """Return an async client of a bank, for trio and asyncio. `async with` opens the bank, and so does `open`.
 
@@ -104,6 +134,8 @@ def make_node(
         raise ValueError(f"{name!r} is not the name of a folder (give a folder, {MEMORY!r}, or a URL such as {url})")
     if name != MEMORY and ":" in name and name.lower().strip(": ") == "memory":
         raise ValueError(f"{name!r} looks like a slip (write {MEMORY!r}, or {'./' + name!r} for a folder of this name)")
+    from bankd.embedded.node import EmbeddedNode  # This takes ten times as long as the client, so a URL does without.
+
     folder = None if name == MEMORY else Path(name).expanduser().absolute()
     return EmbeddedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, clock_ns=clock_ns)
 
