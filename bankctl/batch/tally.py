@@ -97,7 +97,7 @@ class Tally:
         if self._worst is None or self._exit in CONTINUES_AFTER:
             printer.note(summary)
         elif printer.takes_notes:
-            if self._worst.metadata.keys() & {"read_prefix", "id_prefix"}:  # The rows show only the reason.
+            if self._worst.metadata.keys() & {"read_prefix", "id_prefix", "target_prefix"}:  # Rows show only reasons.
                 printer.note(failure_of(self._worst).sentence)
             printer.note(f"{summary} ({self._go_on})")
         else:

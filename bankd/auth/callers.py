@@ -6,6 +6,7 @@
     prefixes = ["shop-"]                   # and out of those whose ids begin so
     read_prefixes = ["shop-"]              # it sees only such accounts (tenants.py); absent: all
     id_prefixes = ["shop-"]                # it may use only such ids; absent: any
+    target_prefixes = ["shop-", "bank-"]   # it may pay and hold only for such accounts; absent: for all
     token = "sha256:9f86d08..."            # the hash of its token
 
 A caller proves its name by its token, or by a client certificate for bankd://CLUSTER/client/NAME. Without a `token`
@@ -31,7 +32,11 @@ TOKEN_BYTES: Final = 32
 TOKEN_START: Final = "bank_"  # tools that search for leaked secrets find it by this
 NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
 _HASH: Final = re.compile(r"sha256:[0-9a-f]{64}")
-_PREFIX_BYTES_MAX: Final = {"read_prefixes": ID_BYTES_MAX, "id_prefixes": ID_PREFIX_BYTES_MAX}
+_PREFIX_BYTES_MAX: Final = {
+    "read_prefixes": ID_BYTES_MAX,
+    "id_prefixes": ID_PREFIX_BYTES_MAX,
+    "target_prefixes": ID_BYTES_MAX,
+}
 _LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
 _KEYS: Final = ("role", *_LISTS, "token")
 
@@ -117,7 +122,7 @@ def _faults(name: str, body: object) -> Iterator[str]:
 
 
 def fault_of_prefixes(key: str, prefixes: object, role: object) -> str:
-    """Say what is wrong with the `read_prefixes` or `id_prefixes` of a caller with this role, or return "".
+    """Say what is wrong with the read, id or target prefixes of a caller with this role, or return "".
 
     An empty list is a fault, because it looks like a limit and would set none.
     """
@@ -125,19 +130,21 @@ def fault_of_prefixes(key: str, prefixes: object, role: object) -> str:
         return 'is not a list of one or more texts (as in ["shop-"]; for no limit, leave it out)'
     if key == "read_prefixes" and role in [one.value for one in OPERATORS]:
         return f"cannot limit an {role}, who may copy the whole bank (choose reader, teller or manager)"
+    if key == "target_prefixes" and role not in [one.value for one in WITH_ACCOUNTS]:
+        return "is for tellers and managers only (leave it out, or choose one of these roles)"
     for text in prefixes:
         if not ids_well_formed((text,)) or len(text.encode()) > _PREFIX_BYTES_MAX[key]:
             shape = f"1 to {_PREFIX_BYTES_MAX[key]} bytes of UTF-8 without control characters"
             return f"{text[: 2 * ID_BYTES_MAX]!r} is not a prefix ({shape})"
-        if key == "read_prefixes" and text.startswith(SYSTEM_PREFIX):
+        if key != "id_prefixes" and text.startswith(SYSTEM_PREFIX):
             return f"{text!r} names accounts of the system, which belong to no tenant (leave it out)"
     return ""
 
 
 def _caller(name: str, body: Mapping[str, object]) -> Caller:
     """Of a body without faults."""
-    accounts, prefixes, read_prefixes, id_prefixes = (tuple(map(str, _list(body.get(key)))) for key in _LISTS)
-    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), prefixes, name, read_prefixes, id_prefixes)
+    accounts, prefixes, *limits = (tuple(map(str, _list(body.get(key)))) for key in _LISTS)
+    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), prefixes, name, *limits)
     return Caller(name, rights, str(body.get("token", "")))
 
 

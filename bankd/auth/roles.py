@@ -15,12 +15,15 @@ lower a floor, because that creates money.
 A hold that its payer could end would guarantee nothing. So only its target may release it, or capture it in a way that
 releases the rest. Its source may make every other capture, which only pays.
 
+With target prefixes, a teller or manager may pay and hold only for the accounts that begin with one of them, its own
+included. That covers reversals, opening balances, and captures for another's account. A release pays nobody.
+
 A tenant has further limits, which are in `tenants.py`.
 
 A refusal follows from the request and the caller's rights alone (K17): it does not tell whether an account exists.
 """
 
-from collections.abc import Mapping, Set
+from collections.abc import Iterable, Mapping, Set
 from enum import Enum, unique
 from typing import Final
 
@@ -99,6 +102,7 @@ PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", 
 _OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "force"})  # values of a leg
 _OF_ADMINS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
 _FOR_TARGETS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
+_PAYING: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD})
 
 
 @attrs.frozen
@@ -109,7 +113,8 @@ class Rights:
     is the name that its writes are recorded under (K34), or empty if it has proved none.
 
     A caller with `read_prefixes` sees only the accounts whose ids begin with one of them. A caller with `id_prefixes`
-    may use only such ids for its writes. An empty tuple sets no limit.
+    may use only such ids for its writes. A caller with `target_prefixes` may pay and hold only for such accounts. An
+    empty tuple sets no limit.
     """
 
     role: Role
@@ -118,10 +123,11 @@ class Rights:
     caller: str = attrs.field(default="", eq=False)
     read_prefixes: tuple[str, ...] = ()
     id_prefixes: tuple[str, ...] = ()
+    target_prefixes: tuple[str, ...] = ()
 
     @property
     def is_tenant(self) -> bool:
-        return bool(self.read_prefixes or self.id_prefixes)
+        return bool(self.read_prefixes or self.id_prefixes or self.target_prefixes)
 
     def has(self, account: AccountId) -> bool:
         """Whether this is one of the caller's accounts."""
@@ -148,6 +154,8 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
         refusal = tenants.check_write(rights.read_prefixes, command)
     if refusal is None and rights.id_prefixes:
         refusal = tenants.check_ids(rights.id_prefixes, command)
+    if refusal is None and rights.target_prefixes:
+        refusal = tenants.check_targets(rights.target_prefixes, _payees(rights, command))
     return refusal
 
 
@@ -186,6 +194,24 @@ def _may_write(rights: Rights, command: Command | None) -> bool:
             return all(map(rights.has, set(command.sources)))
         case CreateAccount():
             return rights.has(OPENING_ACCOUNT) or (command.initial_balance == 0 and rights.has(command.account))
+        case _:
+            raise AssertionError(f"{command!r} is no write that a client can ask for")
+
+
+def _payees(rights: Rights, command: Command | None) -> Iterable[AccountId]:
+    """Return the accounts that a write pays or holds for. A capture for an account of the caller only collects."""
+    match command:
+        case SubmitTransfers():
+            return command.targets
+        case SubmitTransactions():
+            return [
+                leg.target
+                for transaction in command.transactions
+                for leg in transaction.legs
+                if leg.kind in _PAYING or (leg.kind is LegKind.CAPTURE and not rights.has(leg.target))
+            ]
+        case CreateAccount():
+            return [command.account] if command.initial_balance else []
         case _:
             raise AssertionError(f"{command!r} is no write that a client can ask for")
 

@@ -1,8 +1,9 @@
 """Decide what a tenant may ask, and what it sees of an answer (K49, K50).
 
-A tenant is a caller with read prefixes, id prefixes, or both. The rules here come on top of those of its role.
+A tenant is a caller with read, id or target prefixes. The rules here come on top of those of its role.
 
-With id prefixes, each id of its writes must begin with one of them.
+With id prefixes, each id of its writes must begin with one of them. With target prefixes, so must each account that it
+pays or holds for.
 
 With read prefixes, it sees the accounts *within* them, and the rows and holds that name one of these. It may write only
 rows that it sees. The tables below list all that such a caller gets: a call, a kind of leg, a field of a read or a kind
@@ -137,6 +138,14 @@ def check_ids(id_prefixes: tuple[str, ...], command: Command | None) -> Refusal 
         return None
     message = f"the ids of this caller must begin with {_either(id_prefixes)}, and {other!r} does not"
     return _denied(message, id_prefix=id_prefixes[0])
+
+
+def check_targets(target_prefixes: tuple[str, ...], payees: Iterable[str]) -> Refusal | None:
+    """Return why a caller with these target prefixes may not pay or hold for these accounts, or None."""
+    if (other := next((account for account in payees if not account.startswith(target_prefixes)), None)) is None:
+        return None
+    allowed = f"this caller may pay and hold only for accounts that begin with {_either(target_prefixes)}"
+    return _denied(f"{allowed}, and {other!r} does not", target_prefix=target_prefixes[0])
 
 
 def check_write(within: Within, command: Command | None) -> Refusal | None:

@@ -97,6 +97,10 @@ def declare_token(parser: Parser) -> None:
         help="the ids of its transfers and transactions must begin with this text; may be repeated",
     )  # fmt: skip
     flags.add_argument(
+        "--target-prefix", metavar="TEXT", dest="target_prefixes", action="append", default=[],
+        help="it may pay and hold only for the accounts whose ids begin with this text; may be repeated",
+    )  # fmt: skip
+    flags.add_argument(
         "--token-file", metavar="FILE", type=Path, help="write the new token to this file, which only you can read"
     )
     flags.add_argument("--no-token", action="store_true", help="the new caller has a client certificate instead")
@@ -124,6 +128,7 @@ def token(options: argparse.Namespace) -> int:
         token_file=options.token_file,
         read_prefixes=options.read_prefixes,
         id_prefixes=options.id_prefixes,
+        target_prefixes=options.target_prefixes,
     )
 
 
@@ -139,6 +144,7 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
         "--prefix": options.prefixes,
         "--read-prefix": options.read_prefixes,
         "--id-prefix": options.id_prefixes,
+        "--target-prefix": options.target_prefixes,
         "--token-file": options.token_file,
         "--no-token": options.no_token,
     }

@@ -86,7 +86,8 @@ def _not_allowed(refusal: Refusal) -> Refusal:
     """Return a refusal that names at most a leg or a prefix. Others may have the refusing node's address (K17)."""
     if refusal.code is Code.UNAUTHENTICATED:
         return TOKEN_NEEDED
-    return refusal if refusal.metadata.keys() & {"leg", "read_prefix", "id_prefix"} else PERMISSION_DENIED
+    is_explained = refusal.metadata.keys() & {"leg", "read_prefix", "id_prefix", "target_prefix"}
+    return refusal if is_explained else PERMISSION_DENIED
 
 
 _REWORDED: Final[Mapping[type[BankError], Callable[[Refusal], Refusal]]] = {

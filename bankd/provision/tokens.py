@@ -37,7 +37,7 @@ MANAGER_NOTE: Final = (
     f"note: a bankd from before cluster version {TRANSACTIONS_SINCE} refuses the whole file now "
     "(if the cluster is older, run bankctl cluster upgrade before you copy it)\n"
 )
-_FLAGS: Final = {"read_prefixes": "--read-prefix", "id_prefixes": "--id-prefix"}
+_FLAGS: Final = {"read_prefixes": "--read-prefix", "id_prefixes": "--id-prefix", "target_prefixes": "--target-prefix"}
 
 
 def add(
@@ -51,6 +51,7 @@ def add(
     token_file: Path | None = None,
     read_prefixes: Sequence[str] = (),
     id_prefixes: Sequence[str] = (),
+    target_prefixes: Sequence[str] = (),
 ) -> int:
     """Add a caller, and write its token to `token_file` or stdout. The token is stored nowhere else.
 
@@ -66,7 +67,7 @@ def add(
         raise UsageError("--account and --prefix are for tellers and managers (add --role teller)")
     if token_file is not None and not has_token:
         raise UsageError("--token-file is for a token (leave out --no-token)")
-    limits = {"read_prefixes": list(read_prefixes), "id_prefixes": list(id_prefixes)}
+    limits = dict(zip(_FLAGS, map(list, (read_prefixes, id_prefixes, target_prefixes)), strict=True))
     for key, texts in limits.items():
         if texts and (fault := fault_of_prefixes(key, texts, role)):
             raise UsageError(f"{_FLAGS[key]} {fault}")
@@ -92,7 +93,7 @@ def add(
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
     if Role(role) is Role.MANAGER:
         tell(MANAGER_NOTE)
-    if read_prefixes or id_prefixes:
+    if any(limits.values()):
         for note in _notes_on_tenant(parse_callers(entry, str(file)).by_name[name].rights, callers):
             tell(f"note: {note}\n")
     return Exit.OK
@@ -100,18 +101,20 @@ def add(
 
 def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
     """Say where the limits of a new tenant do less than its operator may expect."""
-    within = rights.read_prefixes
+    within, targets = rights.read_prefixes, rights.target_prefixes
+    own = [*sorted(rights.accounts - {OPENING_ACCOUNT}), *rights.prefixes]
+    if targets and (unpaid := [one for one in own if not one.startswith(targets)]):
+        yield f"its own accounts {', '.join(unpaid)} are outside its target prefixes, so it may not pay into them"
     if within and rights.role in WITH_ACCOUNTS:
-        own = [*sorted(rights.accounts - {OPENING_ACCOUNT}), *rights.prefixes]
         if unseen := [one for one in own if not one.startswith(within)]:
             yield f"it may pay from {', '.join(unseen)} outside its read prefixes, and refusals show what is too much"
         if rights.role is Role.MANAGER or OPENING_ACCOUNT in rights.accounts:
             yield "it can create money, and so find any balance by testing which payments pass the limit of 64 bits"
         if not rights.id_prefixes:
             yield "without --id-prefix it can use up the ids of others, and learn which ones are taken"
-    for key, flag in _FLAGS.items():
+    for key in ("read_prefixes", "id_prefixes"):
         pairs = (
-            f"{flag} {own!r} overlaps {theirs!r} of {other.name}"
+            f"{_FLAGS[key]} {own!r} overlaps {theirs!r} of {other.name}"
             for other in others.by_name.values()
             for theirs in getattr(other.rights, key)
             for own in getattr(rights, key)
@@ -173,6 +176,7 @@ def show(file: Path, *, as_table: bool) -> int:
             ", ".join([*sorted(rights.accounts), *_with_dots(rights.prefixes)]),
             f"sees only {', '.join(_with_dots(rights.read_prefixes))}" if rights.read_prefixes else "",
             f"ids {', '.join(_with_dots(rights.id_prefixes))}" if rights.id_prefixes else "",
+            f"pays only {', '.join(_with_dots(rights.target_prefixes))}" if rights.target_prefixes else "",
         ]
         proof = "token" if caller.token else "certificate"
         print(f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}".rstrip())

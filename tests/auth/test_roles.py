@@ -174,3 +174,35 @@ def test_teller_without_accounts_transfers_nothing():
 def test_call_of_a_newer_client_is_left_to_the_node():
     assert check_call(Rights(Role.READER), 999) is None
     assert check_call(None, 999) == UNAUTHENTICATED
+
+
+PAYER = Rights(Role.MANAGER, frozenset({"@opening"}), ("shop-",), target_prefixes=("shop-1", "rich", "bank-"))
+TARGETS = [
+    (SubmitTransfers(["a", "b"], ["shop-1"] * 2, ["bank-1", "rich"], [1, 1]), ""),
+    (SubmitTransfers(["a", "b"], ["shop-1"] * 2, ["bank-1", "poor"], [1, 1]), "poor"),
+    (SubmitTransfers(["a"], ["shop-1"], ["poor"], [1], {"reverses": ["t"]}), "poor"),
+    (transactions(leg("transfer", "shop-1", "poor", up_to=True)), "poor"),
+    (transactions(leg("transfer", "shop-1", "poor", reverses="t")), "poor"),
+    (transactions(leg("transfer", "shop-1", "shop-2")), "shop-2"),
+    (transactions(leg("hold", "shop-1", "bank-1")), ""),
+    (transactions(leg("hold", "shop-1", "poor", force=True)), "poor"),
+    (transactions(leg("capture", "shop-1", "poor", hold="h", rest=True)), "poor"),
+    (transactions(leg("capture", "shop-1", "bank-1", hold="h", rest=True)), ""),
+    (transactions(leg("capture", "poor", "shop-2", hold="h")), ""),
+    (transactions(leg("release", "poor", "shop-2", hold="h")), ""),
+    (transactions(leg("open", "shop-2"), leg("update", "shop-2", floor=0), leg("check", "shop-2", balance_min=0)), ""),
+    (CreateAccount(AccountId("poor"), 0), ""),
+    (CreateAccount(AccountId("poor"), 5), "poor"),
+    (CreateAccount(AccountId("bank-2"), 5), ""),
+]
+
+
+@pytest.mark.parametrize(("command", "denied"), TARGETS)
+def test_target_prefixes_limit_whom_a_caller_pays_or_holds_for(command, denied):
+    method = {CreateAccount: Method.CREATE_ACCOUNT, SubmitTransfers: Method.SUBMIT_TRANSFERS}.get(type(command))
+    refusal = check_call(PAYER, method or Method.SUBMIT_TRANSACTIONS, command)
+    if denied:
+        assert (refusal.reason, refusal.metadata) == ("PERMISSION_DENIED", {"target_prefix": "shop-1"})
+        assert refusal.message.endswith(f"begin with 'shop-1' or 'rich' or 'bank-', and {denied!r} does not")
+    else:
+        assert refusal is None

@@ -86,7 +86,17 @@ def test_limits_of_a_tenant_that_leave_a_gap_come_with_a_note(capsys, words, not
 
 
 @pytest.mark.parametrize(
-    "words", ["admin --read-prefix=a", "reader --read-prefix=", "reader --read-prefix=@o", "teller --id-prefix=\udcff"]
+    "words",
+    [
+        "admin --read-prefix=a",
+        "reader --read-prefix=",
+        "reader --read-prefix=@o",
+        "teller --id-prefix=\udcff",
+        "admin --target-prefix=a",
+        "reader --target-prefix=a",
+        "teller --target-prefix=",
+        "teller --target-prefix=@",
+    ],
 )
 def test_prefix_that_cannot_work_is_refused(capsys, words):
     assert main(["token", "add", "a", "--role", *words.split()]) == 2
@@ -161,3 +171,14 @@ def test_name_is_given_once(capsys):
     assert main(["token", "add", "web", "--role", "admin"]) == 2
     assert "tokens.toml has a caller web (choose another name, or revoke it first)" in capsys.readouterr().err
     assert FILE.read_text() == before
+
+
+def test_target_prefixes_are_written_and_listed(capsys):
+    words = "token add a --role teller --prefix a: --target-prefix bank: --target-prefix fees"
+    assert main(words.split()) == 0
+    assert parse_callers(FILE.read_text(), "").by_name["a"].rights.target_prefixes == ("bank:", "fees")
+    notes = capsys.readouterr().err
+    assert "its own accounts a: are outside its target prefixes" in notes
+    assert "an older bankd refuses the whole file" in notes
+    assert main(["token", "list"]) == 0
+    assert capsys.readouterr().out == "a  teller    token        a:...; pays only bank:..., fees...\n"
