@@ -5,13 +5,15 @@ its stdin:
 
     python -m bench.callers bank ACCOUNTS SECONDS ENDPOINTS [CA]
     python -m bench.callers postgres ACCOUNTS SECONDS CONNECTION
+
+With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account.
 """
 
 import json
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from itertools import repeat
 from os import getpid, urandom
 from random import Random
@@ -22,7 +24,10 @@ import attrs
 from bankd.client.core.ids import IdSource
 
 PROCESSES: Final = 16
-Transfer = Callable[[int, int], None]  # from an account to another, by number
+# PostgreSQL keeps a row locked until a standby has the commit, so callers that change one row take turns. Its users
+# therefore split a busy account into several rows, and each call picks one of them at random.
+BUSY_ROWS: Final = 64
+Payment = Callable[[int, int], None]  # from an account to another, by number
 
 
 @attrs.frozen
@@ -34,8 +39,8 @@ class Total:
     cpu_s: float
 
 
-def run_processes(system: str, accounts: int, seconds: float, *address: str) -> Total:
-    command = [sys.executable, "-m", "bench.callers", system, str(accounts), str(seconds), *address]
+def run_processes(work: str, accounts: int, seconds: float, *address: str) -> Total:
+    command = [sys.executable, "-m", "bench.callers", work, str(accounts), str(seconds), *address]
     processes = [
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
         for _ in range(PROCESSES)
@@ -66,7 +71,7 @@ def _line_of(process: subprocess.Popen[str]) -> str:
     return line
 
 
-def bank(endpoints: str, ca: str | None = None) -> Transfer:
+def bank(_accounts: int, endpoints: str, ca: str | None = None) -> Payment:
     from bankd.client import SyncBankClient
 
     client = SyncBankClient(endpoints.split(","), timeout_s=30, ca=ca)
@@ -77,25 +82,55 @@ def bank(endpoints: str, ca: str | None = None) -> Transfer:
     return transfer
 
 
-def postgres(address: str) -> Transfer:
+def bank_checkouts(accounts: int, endpoints: str) -> Payment:
+    from bankd.client import SyncBankClient, legs
+
+    client = SyncBankClient(endpoints.split(","), timeout_s=30)
+    fees, tax = f"acct{accounts - 2}", f"acct{accounts - 1}"
+
+    def checkout(source: int, target: int) -> None:
+        buyer, seller = f"acct{source}", f"acct{target}"
+        client.submit([legs.transfer(buyer, seller, 78), legs.transfer(buyer, fees, 3), legs.transfer(buyer, tax, 19)])
+
+    return checkout
+
+
+def postgres(_accounts: int, address: str) -> Payment:
+    return _function_of_postgres(address, "SELECT transfer(%s, %s, %s, 1)")
+
+
+def postgres_checkouts(accounts: int, address: str) -> Payment:
+    one_row = f"floor(random() * {BUSY_ROWS})::integer"
+    fees, tax = f"{accounts - 2 * BUSY_ROWS} + {one_row}", f"{accounts - BUSY_ROWS} + {one_row}"
+    return _function_of_postgres(address, f"SELECT checkout(%s, %s, ARRAY[%s, {fees}, {tax}], ARRAY[78, 3, 19])")
+
+
+def _function_of_postgres(address: str, statement: str) -> Payment:
+    """The parameters of the statement are an id, a source and a target."""
     import psycopg
 
     connection = psycopg.connect(address, autocommit=True)
     ids = IdSource(urandom, time.time_ns)  # as the bank's client makes them
 
-    def transfer(source: int, target: int) -> None:
-        row = connection.execute(
-            "SELECT transfer(%s, %s, %s, 1)", (ids.make(), source, target), prepare=True
-        ).fetchone()
-        assert row == (True,), "a transfer was refused"
+    def pay(source: int, target: int) -> None:
+        row = connection.execute(statement, (ids.make(), source, target), prepare=True).fetchone()
+        assert row == (True,), "a payment was refused"
 
-    return transfer
+    return pay
 
 
-def main(system: str, accounts: str, seconds: str, *address: str) -> None:
-    transfer = {"bank": bank, "postgres": postgres}[system](*address)
+WORKS: Final[Mapping[str, Callable[..., Payment]]] = {
+    "bank": bank,
+    "bank-checkouts": bank_checkouts,
+    "postgres": postgres,
+    "postgres-checkouts": postgres_checkouts,
+}
+
+
+def main(work: str, accounts: str, seconds: str, *address: str) -> None:
+    transfer = WORKS[work](int(accounts), *address)
     random = Random(getpid())  # each process has its own pairs of accounts
-    pairs = (random.sample(range(int(accounts)), 2) for _ in repeat(None))
+    pairs = (random.sample(range(int(accounts) - 2 * BUSY_ROWS), 2) for _ in repeat(None))
     transfer(*next(pairs))
     print("ready", flush=True)
     sys.stdin.readline()

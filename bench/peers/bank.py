@@ -40,7 +40,8 @@ class Bank:
             "checkouts": partial(self._through_one_client, partial(workloads.checkouts, callers=CALLERS)),
             "card-payments": partial(trio.run, self._card_payments),
             "connections": partial(trio.run, self._connections),
-            "processes": self._processes,
+            "processes": partial(self._processes, "bank"),
+            "processes-checkouts": partial(self._processes, "bank-checkouts"),
             "batches": partial(self._through_one_client, workloads.batches),
             "batches-1000": partial(self._through_one_client, workloads.batches, accounts=1000),
             "history": partial(self._through_one_client, workloads.batches),
@@ -92,9 +93,9 @@ class Bank:
             rate = await workloads.transfers_of_each(clients, seconds=seconds, accounts=self._accounts)
             return meter.measured(rate.done, rate.per_second)
 
-    def _processes(self, seconds: int) -> Measured:
+    def _processes(self, work: str, seconds: int) -> Measured:
         meter = self._meter()
-        total = callers.run_processes("bank", self._accounts, seconds, ",".join(self._cluster.endpoints))
+        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._cluster.endpoints))
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
     async def _failover(self, _seconds: int) -> Measured:

@@ -19,14 +19,16 @@ class Goal:
     times: float
 
 
-# By the key of the row.
+# By the key of the row. Where PostgreSQL can do the work in two ways, the goal is set against the faster one.
 GOALS: Final = {
     "one-caller": Goal("PostgreSQL", 1),
     "shared-client": Goal("PostgreSQL", 5),
-    "checkouts": Goal("PostgreSQL", 10),
-    "card-payments": Goal("PostgreSQL", 8),
+    "hot-account": Goal("PostgreSQL", 2),
+    "checkouts": Goal("PostgreSQL", 1.5),
+    "card-payments": Goal("PostgreSQL", 1.25),
     "connections": Goal("PostgreSQL", 1.5),
     "processes": Goal("PostgreSQL", 1),
+    "processes-checkouts": Goal("PostgreSQL", 1),
     "batches-1000": Goal("PostgreSQL", 2),
     "batches": Goal("PostgreSQL", 4),
     "history": Goal("PostgreSQL", 4),

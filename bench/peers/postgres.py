@@ -1,7 +1,7 @@
 """PostgreSQL: a primary, and two standbys of which one must have a transaction on its disk before it is acknowledged.
 
-All other settings are PostgreSQL's own. The clients are pgbench, which is written in C, and psycopg for batches and for
-the row that compares Python processes.
+It is set up as a competent user would: see TUNING and BUSY_ROWS. The clients are pgbench, which is written in C, and
+psycopg for batches and for the rows that compare Python processes.
 """
 
 import os
@@ -25,6 +25,7 @@ import psycopg
 from bankd.client.core.ids import IdSource
 from bankd.demo.local_cluster import free_ports
 from bench import callers
+from bench.callers import BUSY_ROWS
 from bench.cpu import process_cpu_s, tree_cpu_s
 from bench.peers.books import Books, check_card_payments
 from bench.peers.system import POLL_S, Measured, Meter, Server, SystemFailed, children_cpu_s, run
@@ -42,6 +43,8 @@ BATCH_CALLERS: Final = 4
 # Among few accounts, each batch locks all of them until it commits. A second caller inserts its transfers meanwhile;
 # more callers only wait.
 CONTENDED_BATCH_CALLERS: Final = 2
+# The defaults are made for small machines. With these, all tables stay in memory, and no checkpoint disturbs a run.
+TUNING: Final = {"shared_buffers": "1GB", "max_wal_size": "8GB", "checkpoint_timeout": "30min"}
 WARM_UP_S: Final = 1
 PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
 
@@ -59,21 +62,23 @@ TRANSFER: Final = rf"""
 \set target (:source + random(1, :accounts - 1)) % :accounts
 SELECT transfer((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :source::integer, :target::integer, 1);
 """
-# The accounts that every call changes have the highest numbers. So they are locked last, and for the shortest time.
+# The busy accounts have `rows` rows each, with the highest numbers. So they are locked last, and for the shortest time.
 HOT_TRANSFER: Final = rf"""
 \set number :number + 1
 \set low {ID_HALF} + :client_id * {1 << 40} + :number
-\set source random(0, :accounts - 3)
-\set target :accounts - 1
+\set plain :accounts - :rows
+\set source random(0, :plain - 1)
+\set target :plain + random(0, :rows - 1)
 SELECT transfer((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :source::integer, :target::integer, 1);
 """
 CHECKOUT: Final = rf"""
 \set number :number + 1
 \set low {ID_HALF} + :client_id * {1 << 40} + :number
-\set fees :accounts - 2
-\set tax :accounts - 1
-\set buyer random(0, :fees - 1)
-\set seller (:buyer + random(1, :fees - 1)) % :fees
+\set plain :accounts - 2 * :rows
+\set fees :plain + random(0, :rows - 1)
+\set tax :plain + :rows + random(0, :rows - 1)
+\set buyer random(0, :plain - 1)
+\set seller (:buyer + random(1, :plain - 1)) % :plain
 SELECT checkout((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :buyer::integer,
                 ARRAY[:seller::integer, :fees::integer, :tax::integer], ARRAY[78, 3, 19]);
 """
@@ -82,9 +87,10 @@ CARD_PAYMENT: Final = rf"""
 \set number :number + 2
 \set low {ID_HALF} + :client_id * {1 << 40} + :number
 \set next :low + 1
-\set fees :accounts - 1
-\set buyer random(0, :fees - 1)
-\set merchant (:buyer + random(1, :fees - 1)) % :fees
+\set plain :accounts - :rows
+\set fees :plain + random(0, :rows - 1)
+\set buyer random(0, :plain - 1)
+\set merchant (:buyer + random(1, :plain - 1)) % :plain
 SELECT hold((to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, :buyer::integer, :merchant::integer, {CARD_AMOUNT});
 SELECT capture((to_hex(:high::bigint) || to_hex(:next::bigint))::uuid,
                (to_hex(:high::bigint) || to_hex(:low::bigint))::uuid, {CARD_AMOUNT}, :fees::integer, {CARD_FEE});
@@ -119,11 +125,15 @@ class Postgres:
         return {
             "one-caller": self._one_caller,
             "shared-client": partial(self._pgbench, TRANSFER),  # a connection has one transaction at a time
-            "hot-account": partial(self._pgbench, HOT_TRANSFER),
-            "checkouts": partial(self._pgbench, CHECKOUT),
-            "card-payments": self._card_payments,
+            "hot-account": partial(self._pgbench, HOT_TRANSFER, rows=BUSY_ROWS),
+            "hot-account-one-row": partial(self._pgbench, HOT_TRANSFER, rows=1),
+            "checkouts": partial(self._pgbench, CHECKOUT, rows=BUSY_ROWS),
+            "checkouts-one-row": partial(self._pgbench, CHECKOUT, rows=1),
+            "card-payments": partial(self._card_payments, rows=BUSY_ROWS),
+            "card-payments-one-row": partial(self._card_payments, rows=1),
             "connections": partial(self._pgbench, TRANSFER),
-            "processes": self._processes,
+            "processes": partial(self._processes, "postgres"),
+            "processes-checkouts": partial(self._processes, "postgres-checkouts"),
             "batches": partial(self._batches, "transfer_set", self._accounts),
             "batches-each": partial(self._batches, "transfer_each", self._accounts),
             "batches-1000": partial(self._batches, "transfer_set", 1000, senders=CONTENDED_BATCH_CALLERS),
@@ -152,9 +162,12 @@ class Postgres:
         path.unlink()
         return meter.measured(len(latencies_ms), statistics.median(latencies_ms))
 
-    def _pgbench(self, script: str, seconds: int) -> Measured:
-        """What is done between two of pgbench's reports, once each connection has its process and its plans."""
-        command = self._command(CALLERS, f"--time={PGBENCH_S_MAX}", "--progress=1")
+    def _pgbench(self, script: str, seconds: int, rows: int = 1) -> Measured:
+        """What is done between two of pgbench's reports, once each connection has its process and its plans.
+
+        Each busy account of the script is split into `rows` rows.
+        """
+        command = self._command(CALLERS, f"--time={PGBENCH_S_MAX}", "--progress=1", f"--define=rows={rows}")
         with subprocess.Popen(command, stdin=PIPE, stdout=DEVNULL, stderr=PIPE, text=True) as pgbench:
             assert pgbench.stdin is not None
             assert pgbench.stderr is not None
@@ -169,13 +182,14 @@ class Postgres:
             finally:
                 pgbench.kill()
 
-    def _card_payments(self, seconds: int) -> Measured:
+    def _card_payments(self, seconds: int, rows: int) -> Measured:
         """pgbench ignores the answers, and ends in the middle of some payments. The tables say what it has done."""
+        fees = self._accounts - rows
         with self.connect() as connection:
-            before = _books(connection)
+            before = _books(connection, fees)
             [(began,)] = connection.execute("SELECT now()").fetchall()
-            measured = self._pgbench(CARD_PAYMENT, seconds)
-            after = _books(connection)
+            measured = self._pgbench(CARD_PAYMENT, seconds, rows)
+            after = _books(connection, fees)
             holds = "SELECT source, target FROM holds WHERE placed > %s AND "
             paid = connection.execute(f"{holds} id IN (SELECT hold FROM captures WHERE succeeded)", [began]).fetchall()
             still_held = connection.execute(f"{holds} held > 0", [began]).fetchall()
@@ -191,9 +205,9 @@ class Postgres:
         server = [f"--host={HOST}", f"--port={self._port}", "--username=bench", "bench"]
         return [self._programs / "pgbench", *load, *options, *definitions, *server]
 
-    def _processes(self, seconds: int) -> Measured:
+    def _processes(self, work: str, seconds: int) -> Measured:
         meter = Meter(self._cpu_s)
-        total = callers.run_processes("postgres", self._accounts, seconds, self._address)
+        total = callers.run_processes(work, self._accounts, seconds, self._address)
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
     def record(self, transfers: int) -> None:
@@ -233,12 +247,15 @@ class Postgres:
             return sum(threads.map(send, connections))
 
 
-def _books(connection: psycopg.Connection) -> Books:
-    """Wait for the statements that a killed pgbench has left behind, and return the books."""
+def _books(connection: psycopg.Connection, fees: int) -> Books:
+    """Wait for the statements that a killed pgbench has left behind, and return the books.
+
+    All rows from the number `fees` on count as one account.
+    """
     while connection.execute("SELECT 1 FROM pg_stat_activity WHERE application_name = 'pgbench'").fetchone():
         time.sleep(POLL_S)
-    rows = connection.execute("SELECT id, balance, held FROM accounts")
-    return {account: (balance, held) for account, balance, held in rows}
+    rows = connection.execute("SELECT least(id, %s), sum(balance), sum(held) FROM accounts GROUP BY 1", [fees])
+    return {account: (int(balance), int(held)) for account, balance, held in rows}
 
 
 def transfer_many(
@@ -329,6 +346,7 @@ def programs_of_postgres() -> Path:
 
 def _server(programs: Path, directory: Path, user: str | None, name: str, port: int) -> Server:
     settings = {
+        **TUNING,
         "listen_addresses": HOST,
         "unix_socket_directories": "",
         "cluster_name": name,  # by which the primary knows a standby

@@ -1,5 +1,6 @@
 """The comparison with other databases reads and reports correctly, and their transfers keep our promises."""
 
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from uuid import UUID
@@ -110,6 +111,10 @@ def test_each_goal_belongs_to_a_row():
     assert goals.GOALS.keys() <= {row.key for row in ROWS}
 
 
+def test_no_goal_is_set_against_the_slower_way_of_a_peer():
+    assert not goals.GOALS.keys() & {row.key for row in ROWS if row.our_key}
+
+
 def test_longest_bar_of_the_plot_is_the_fastest():
     for row, slower, faster in ((RATE, 100.0, 400.0), (LATENCY, 8.0, 2.0)):
         picture = ElementTree.fromstring(plot.svg(comparison_of(row, (slower, faster))))
@@ -157,16 +162,22 @@ def test_books_after_card_payments_are_checked_account_by_account(wrong):
 # Real servers
 
 
-@pytest.fixture(scope="module")
-def server():
+@contextmanager
+def running_postgres(accounts):
     try:
         postgres.programs_of_postgres()
     except SystemFailed as error:
         lacks(f"PostgreSQL: {error}")
     with TemporaryDirectory() as name:
         Path(name).chmod(0o711)  # PostgreSQL runs as another user
-        with postgres.running(Path(name, "postgres"), accounts=10) as running:
+        with postgres.running(Path(name, "postgres"), accounts) as running:
             yield running
+
+
+@pytest.fixture(scope="module")
+def server():
+    with running_postgres(accounts=10) as running:
+        yield running
 
 
 def balances(connection):
@@ -257,6 +268,17 @@ def test_batch_in_postgres_gives_the_same_as_a_set_and_one_by_one(server):
             connection.execute("ROLLBACK")
     expected = [True, True, False, True], {1: -7, 2: -postgres.OPENING, 3: postgres.OPENING + 7}
     assert found == [expected, expected]
+
+
+@pytest.mark.long
+def test_card_payments_in_postgres_pay_their_fees_to_one_row_or_to_many():
+    with running_postgres(accounts=1000) as server, server.connect() as connection:
+        fee_rows = []
+        for work in ("card-payments-one-row", "card-payments"):
+            server.works[work](1)  # checks the books
+            fee_rows.append({row for (row,) in connection.execute("SELECT DISTINCT fees FROM captures")})
+    assert fee_rows[0] == {999}
+    assert {999} < fee_rows[1] <= set(range(1000 - postgres.BUSY_ROWS, 1000))
 
 
 @pytest.fixture(scope="module")
