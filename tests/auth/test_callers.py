@@ -48,7 +48,8 @@ FAULTS = [
     ("[a]\nrole = 'admin'\ntoken = 'secret'", "f [a] token: is no hash of a token (bankd token add makes one)"),
     (
         "[a]\nrole = 'admin'\ntokn = 'x'",
-        "f [a] tokn: is not a known key (one of role, accounts, prefixes, read_prefixes, id_prefixes, target_prefixes, token)",
+        "f [a] tokn: is not a known key "
+        "(one of role, accounts, prefixes, read_prefixes, id_prefixes, target_prefixes, token)",
     ),
     *[
         (
