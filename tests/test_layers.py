@@ -17,11 +17,12 @@ ROOT = Path(__file__).resolve().parent.parent
 
 VALUES = frozenset(
     {"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.labels", "core.versions"}
-) | {"core.days", "core.velocity"}
+) | {"core.days", "core.velocity", "shell"}
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset({"json_result"}),
     "address": frozenset(),
+    "shell": frozenset(),
     "units": frozenset({"types"}),
     "money_text": frozenset({"types", "units"}),
     "money": VALUES | {"client.core.arguments", "money_text"},
@@ -176,7 +177,7 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors"}
+    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors", "shell"}
     | CORE
 )
 PURE_MODULES = frozenset({
