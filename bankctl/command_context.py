@@ -151,6 +151,13 @@ class CommandContext:
             raise self.out_of_time()
         return left_s
 
+    @contextmanager
+    def clock_stopped(self) -> Iterator[None]:
+        """Surround a wait for the user, which does not count for --timeout."""
+        stopped_at = time.monotonic()
+        yield
+        self._started_at += time.monotonic() - stopped_at
+
     def at_most_s(self, limit_s: float) -> float:
         """Return `limit_s`, or what is left of --timeout if that is less. Raises as `left_s` does."""
         return min(self.left_s() or limit_s, limit_s)

@@ -38,6 +38,7 @@ class Target:
     key: str = _text()
     token: str = _text(secret=True)
     id_prefix: str = _text()
+    confirm: bool = attrs.field(default=False, validator=instance_of(bool))  # whether --confirm is the default
 
     def completed(self, given: Set[str], saved: "Target") -> "Target":
         """Return this target, with the saved one's values for all fields but the `given` ones.
@@ -45,7 +46,7 @@ class Target:
         Who you are is one thing, and is told only to nodes that the saved CA vouches for. So if a CA or a part of an
         identity is given, the saved identity is left out.
         """
-        from_saved = {"endpoints", "cluster", "ca", "id_prefix"} - given
+        from_saved = {"endpoints", "cluster", "ca", "id_prefix", "confirm"} - given
         if not given & (IDENTITY | {"ca"}):
             from_saved |= IDENTITY
         return attrs.evolve(self, **{name: getattr(saved, name) for name in from_saved})

@@ -104,6 +104,13 @@ def parse_id_prefix(text: str) -> str:
     return check_id_prefix(text)
 
 
+def parse_switch(text: str) -> bool:
+    """The value of a variable that stands for a switch."""
+    if text.lower() not in ("1", "true", "yes", "on", "0", "false", "no", "off"):
+        raise ValueError(f"{text!r} is neither on nor off: write 1 or 0")
+    return text.lower() in ("1", "true", "yes", "on")
+
+
 def parse_context(text: str) -> str:
     """The name of a saved context."""
     if not re.fullmatch(r"\w[\w.-]{0,63}", text):

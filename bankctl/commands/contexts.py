@@ -24,14 +24,15 @@ COLUMNS: Final = (
     Column("key", TEXT, in_table=False),
     Column("token", YES_NO),  # whether it has one
     Column("id_prefix", TEXT, rare=True),
+    Column("confirm", YES_NO, rare=True),
 )
 VARIABLES: Final = (
     "BANKCTL_CONTEXT", "BANKCTL_ENDPOINTS", "BANKCTL_CLUSTER", "BANKCTL_CA", "BANKCTL_CERTIFICATE", "BANKCTL_KEY",
-    TOKEN_VARIABLE, "BANKCTL_TOKEN_FILE", "BANKCTL_ID_PREFIX",
+    TOKEN_VARIABLE, "BANKCTL_TOKEN_FILE", "BANKCTL_ID_PREFIX", "BANKCTL_CONFIRM",
 )  # fmt: skip
 
 
-def add(context: CommandContext, *, name: str, replace: bool) -> Exit:
+def add(context: CommandContext, *, name: str, replace: bool, confirm: bool | None) -> Exit:
     """Save what flags and variables say. Files are checked, and no node is asked."""
     from bankd.client import SyncBankClient
 
@@ -45,7 +46,7 @@ def add(context: CommandContext, *, name: str, replace: bool) -> Exit:
     target = context.given_target()
     make_client(target, SyncBankClient).close()
     paths = {key: os.path.abspath(path) for key in ("ca", "certificate", "key") if (path := getattr(target, key))}
-    target = attrs.evolve(target, **paths)
+    target = attrs.evolve(target, confirm=bool(confirm), **paths)
     contexts.save(attrs.evolve(saved, targets={**saved.targets, name: target}), context.environ)
     hint = "" if name == saved.in_use else f" (next: bankctl context use {name})"
     context.conclude(Record(COLUMNS, row(name, target, saved), f"context {name} is saved{hint}"))
@@ -90,4 +91,5 @@ def row(name: str, target: Target | None, saved: Contexts) -> Row:
     if target is None:
         return shown
     texts = {key: getattr(target, key) or None for key in ("cluster", "ca", "certificate", "key", "id_prefix")}
-    return {**shown, "endpoints": ",".join(target.endpoints), **texts, "token": bool(target.token)}
+    switches = {"token": bool(target.token), "confirm": target.confirm or None}
+    return {**shown, "endpoints": ",".join(target.endpoints), **texts, **switches}

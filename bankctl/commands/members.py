@@ -12,11 +12,12 @@ from typing import Final
 
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.cluster import PAUSE_S, ask_nodes, node_named
-from bankctl.errors import Reached, refusal, usage
+from bankctl.confirmation import ask_user
+from bankctl.errors import Reached, refusal
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
-from bankctl.printing.output import Record, one_line
+from bankctl.printing.output import Record
 from bankd.cluster_view import ClusterView, NodeView
-from bankd.commandline.terminal import MembershipProgress, NotConfirmed, confirm
+from bankd.commandline.terminal import MembershipProgress
 from bankd.errors import Exit
 from bankd.status import MembershipReport
 
@@ -68,7 +69,7 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
     view = ask_nodes(context)
     refuse_most_complete_node(view, node_named(view, node))
     if not (dry_run or yes):
-        ask_user(context, f"{node} leaves the cluster and ends. The others continue without it.", node)
+        ask_user(context, f"{node} leaves the cluster and ends. The others continue without it.", answer=node)
     change = partial(context.bank.cluster.remove_node, node, dry_run=dry_run)
     return run_change(context, f"removing {node}", node, change, dry_run=dry_run)
 
@@ -95,7 +96,7 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
         lost = f"All data on {old}'s old disk is gone for this cluster. {old} joins again with an empty data directory."
         what = lost if old == new else f"{new} takes the place of {old}. {old} leaves the cluster and ends."
         if not yes:
-            ask_user(context, what, old)
+            ask_user(context, what, answer=old)
         if old != new:
             wait_until_seen(context, new)
     change = partial(context.bank.cluster.replace_node, old, new, address=address, dry_run=dry_run)
@@ -107,15 +108,6 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
 def warn_of_address(context: CommandContext, member: NodeView | None, address: str) -> None:
     if member is not None and address not in ("", member.address):
         context.printer.warn(f"--address is ignored: {member.name} is a member already, at {member.address}")
-
-
-def ask_user(context: CommandContext, what: str, node: str) -> None:
-    """Raises CommandFailed (usage): the user did not type the node's name."""
-    host = context.printer.host
-    try:
-        confirm(one_line(what), node, "--yes", stdin=host.stdin, stderr=host.stderr)
-    except NotConfirmed as error:
-        raise usage(str(error), hint="") from None
 
 
 def wait_until_seen(context: CommandContext, node: str) -> None:

@@ -33,7 +33,8 @@ class Argument:
 class Flag:
     """A flag, given as `--word VALUE`.
 
-    Without a metavar it is a switch. `default` is parsed as if it had been typed.
+    Without a metavar it is a switch. A switch that has a variable is None if neither is given. `default` is parsed as
+    if it had been typed.
     """
 
     word: str

@@ -32,5 +32,9 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         yield f"--wide is ignored: --output {options.output} shows every value that a row has"
     elif "wide" in typed and "sum" in typed:
         yield "--wide is ignored: sums have no further columns"
+    if "confirm" in typed and "dry_run" in typed:
+        yield "--confirm is ignored: --dry-run changes nothing"
+    elif "confirm" in typed and "yes" in typed:
+        yield "--confirm is ignored: --yes skips the question"
     if "interval" in typed and asked.values.get("count") == 1:
         yield "--interval is ignored: --count 1 takes a single sample"

@@ -2,8 +2,10 @@
 
 from typing import Final
 
+import attrs
+
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.values import parse_context, parse_count, parse_duration
+from bankctl.values import parse_context, parse_count, parse_duration, parse_switch
 
 # What a command ignores that asks no node.
 REMOTE: Final = (
@@ -47,6 +49,8 @@ ADDRESS: Final = Flag(
 )
 DRY_RUN: Final = Flag("--dry-run", "show the resulting members, or why the change is refused, and change nothing")
 YES: Final = Flag("--yes", "do not ask for confirmation")
+CONFIRM: Final = Flag("--confirm", "say what will happen, and ask first; a context can make this the default", parse=parse_switch, env="BANKCTL_CONFIRM")  # fmt: skip
+CONFIRMING: Final = (CONFIRM, YES)  # see bankctl/confirmation.py
 TOP_ABOUT: Final = """\
 On a terminal it draws the newest sample in place. Elsewhere it prints each sample: as plain lines, with -o json as one object in a line, and with
 -o csv as one record for each node. `commit` is the median time from when the leader gets a write until a majority has stored it, `read` the time of one
@@ -167,7 +171,12 @@ OPERATOR_COMMANDS: Final = (
     Command(
         ("context", "add"), "save a cluster's addresses, its CA, and your token or certificate", "bankctl.commands.contexts:add",
         ("context add bank --endpoints 10.0.0.1:7401 --ca ca.pem --token-file -", "context add local"),
-        (CONTEXT,), (Flag("--replace", "replace the context if it exists"),), about=CONTEXT_ABOUT, ignores=("--context", "--timeout"),
+        (CONTEXT,),
+        (
+            Flag("--replace", "replace the context if it exists"),
+            attrs.evolve(CONFIRM, summary="make --confirm the default of the commands that have it; their --yes skips the question"),
+        ),
+        about=CONTEXT_ABOUT, ignores=("--context", "--timeout"),
     ),
     Command(
         ("context", "use"), "use a saved context from now on", "bankctl.commands.contexts:use",

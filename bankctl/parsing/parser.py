@@ -275,7 +275,7 @@ def argument_value(command: Command, argument: Argument, text: str | None) -> ob
 
 
 def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str, str]) -> object:
-    if not flag.metavar:
+    if not flag.metavar and (flag.name in typed or not flag.env):
         return flag.name in typed
     if flag.collect:
         values = [value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]

@@ -176,6 +176,11 @@ class Printer:
         else:
             self._say(f"warning: {one_line(text)}")
 
+    @property
+    def held_warnings(self) -> Sequence[str]:
+        """The warnings that are not printed yet, because the output is JSON."""
+        return self._warnings
+
     def progress(self, total: int = 0, *, in_bytes: bool = False) -> Progress:
         """Return a progress bar, which -q silences."""
         return Progress(self.host.stderr, total, in_bytes=in_bytes, quiet=self.quiet)

@@ -19,6 +19,7 @@ from bankd.units import byte_size
 CLEAR_LINE: Final = "\r\x1b[K"
 REDRAW_S: Final = 0.2
 BAR_CELLS: Final = 30
+YES: Final = "yes"
 COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 
 
@@ -142,7 +143,7 @@ class NotConfirmed(NodeError):
 
 
 def confirm(what: str, name: str, flag: str, *, stdin: BinaryIO | None = None, stderr: TextIO | None = None) -> None:
-    """Return if the user types `name`. `flag` confirms where there is no terminal.
+    """Return if the user types `name`; for YES, y is enough. `flag` confirms where there is no terminal.
 
     Raises NotConfirmed.
     """
@@ -153,11 +154,11 @@ def confirm(what: str, name: str, flag: str, *, stdin: BinaryIO | None = None, s
         )
     print(f"{what}\nType {name} to continue: ", end="", file=stderr, flush=True)
     try:
-        answer = stdin.readline()
+        answer = stdin.readline().decode(errors="replace").strip()
     except KeyboardInterrupt:
         print(file=stderr)
         raise
-    if answer.decode(errors="replace").strip() != name:
+    if answer != name and not (name == YES and answer.lower() in ("y", YES)):
         raise NotConfirmed(f"the answer was not {name} (nothing was changed)")
 
 

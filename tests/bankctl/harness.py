@@ -20,6 +20,13 @@ class Terminal(StringIO):
         return True
 
 
+class Keyboard(BytesIO):
+    """A terminal on which a user types this."""
+
+    def isatty(self):
+        return True
+
+
 @attrs.frozen
 class Ran:
     exit: Exit

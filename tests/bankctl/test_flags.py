@@ -175,6 +175,7 @@ EFFECTS = {
     "bench run --duration 1ms [--accounts 1|--accounts 2]": "a transfer needs two",
     f"{BENCH} -o csv [--verify]": "0 lost, 0 doubled: PASS",
     "context add saved [--replace]": "is saved",
+    "context add new -o json [--confirm]": '"confirm":true',
     **{
         f"{line} [--read stale]": "Stale"
         for line in (

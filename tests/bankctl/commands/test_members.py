@@ -1,7 +1,6 @@
 """The commands that change who the members are, against servers that say how far it is."""
 
 from functools import partial
-from io import BytesIO
 
 import attrs
 import pytest
@@ -13,19 +12,13 @@ from bankd.status import MembershipReport, MeshMember, Newcomer
 from bankd.types import DirectoryId, LogIndex, NodeId
 from bankd.wire.requests import ChangeMembers
 from tests.bankctl import harness
+from tests.bankctl.harness import Keyboard
 from tests.client.fake_server import FakeBank
 
 N1, N2, N3, N4 = map(NodeId, ("n1", "n2", "n3", "n4"))
 LEARNS = MembershipReport(LogIndex(5), (N1, N2, N3), (N4,), is_done=False, awaited=N4, last_index=LogIndex(9))
 ask = partial(harness.ask, terminal=True)
 DONE = MembershipReport(LogIndex(7), (N1, N2, N3, N4), (), is_done=True)
-
-
-class Keyboard(BytesIO):
-    """A terminal on which a user types this."""
-
-    def isatty(self):
-        return True
 
 
 @pytest.fixture(autouse=True)

@@ -1,0 +1,38 @@
+"""Ask the user before a command does something that cannot be undone.
+
+A command that removes a node always asks. Other commands ask only if --confirm, BANKCTL_CONFIRM or the context says so,
+because scripts that were written for earlier versions must keep running. --yes skips every question.
+
+Such a command has the flags `CONFIRMING` of the table, and does this before it sends anything:
+
+    if wants_confirmation(context, confirm=confirm, yes=yes):
+        ask_user(context, "This closes all days up to 2026-11-30.")
+"""
+
+from bankctl.command_context import CommandContext
+from bankctl.errors import usage
+from bankctl.printing.output import one_line
+from bankd.commandline import terminal
+
+
+def wants_confirmation(context: CommandContext, *, confirm: bool | None, yes: bool) -> bool:
+    """`confirm` is None if neither the flag nor its variable is given. Raises as `context.target` does."""
+    if yes:
+        return False
+    if confirm is not None:
+        return confirm
+    return context.options.data is None and context.target.confirm
+
+
+def ask_user(context: CommandContext, *lines: str, answer: str = terminal.YES) -> None:
+    """Show what will happen, and return if the user types `answer`. The wait does not count for --timeout.
+
+    Raises CommandFailed (usage): the user typed something else, or there is no terminal.
+    """
+    host = context.printer.host
+    shown = [*(f"warning: {text}" for text in context.printer.held_warnings), *lines]
+    try:
+        with context.clock_stopped():
+            terminal.confirm("\n".join(map(one_line, shown)), answer, "--yes", stdin=host.stdin, stderr=host.stderr)
+    except terminal.NotConfirmed as error:
+        raise usage(str(error), hint="") from None
