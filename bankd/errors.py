@@ -10,6 +10,7 @@ concerned. A `NodeError` ends a node process with one line and an exit code (nod
 
 from collections.abc import Mapping
 from enum import IntEnum, unique
+from typing import Any
 
 import attrs
 
@@ -60,11 +61,31 @@ class Refusal:
     leader_address: str = ""
 
 
+def _fields_of(refusal: Refusal) -> Json:
+    """Return all fields but the message, as values that JSON keeps."""
+    return {
+        "code": refusal.code.name,
+        "reason": refusal.reason,
+        "retryable": refusal.retryable,
+        "metadata": dict(refusal.metadata),
+        "retry_after_ms": refusal.retry_after_ms,
+        "leader_id": refusal.leader_id,
+        "leader_address": refusal.leader_address,
+    }
+
+
+def _refusal_of(message: str, fields: Mapping[str, Any]) -> Refusal:
+    """Undo `_fields_of`. Another version may have written the fields, so some may be missing or unknown."""
+    known = {name: fields[name] for name in attrs.fields_dict(Refusal) if name in fields}
+    code = Code.__members__.get(fields.get("code", ""), Code.UNKNOWN)
+    return Refusal(**{"reason": "UNKNOWN", **known, "code": code, "message": message})
+
+
 def _reduce(error: Exception) -> tuple[object, ...]:
     """Let pickle and copy restore an error.
 
-    By default they call its class with the message alone, which fails if __init__ takes other arguments, and breaks a
-    process pool.
+    By default they call its class with `args`, which fails if __init__ takes other arguments, and breaks a process
+    pool.
     """
     return _without_init, (type(error), error.args), error.__dict__
 
@@ -79,13 +100,24 @@ class BankError(Exception):
 
     Programs use the class, the gRPC `code`, and the `reason`, such as "INSUFFICIENT_FUNDS". `retryable` says whether
     the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as text.
+
+    `args` has the message, and then a dict with the other fields. Both are plain JSON, and `type(error)(*error.args)`
+    makes the error again. That is how task queues such as Celery carry an error to another process.
     """
 
     __reduce__ = _reduce
 
-    def __init__(self, refusal: Refusal) -> None:
-        super().__init__(refusal.message)
+    def __init__(self, refusal: Refusal | str, fields: Mapping[str, Any] | None = None) -> None:
+        if isinstance(refusal, str):
+            refusal = _refusal_of(refusal, fields or {})
+        super().__init__(refusal.message, _fields_of(refusal))
         self.refusal = refusal
+
+    def __str__(self) -> str:
+        return str(self.args[0]) if self.args else ""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({str(self)!r})"
 
     @property
     def code(self) -> Code:
@@ -120,6 +152,10 @@ class InvalidArgument(BankError):
 
 class AccountNotFound(BankError):
     """A read named an account that does not exist as of its index."""
+
+
+class TransferNotFound(AccountNotFound):
+    """No transfer or transaction has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFound`."""
 
 
 class HoldNotFound(AccountNotFound):

@@ -40,7 +40,8 @@ class ConfigInvalid(NodeError):
 
     reason = "CONFIG_INVALID"
 
-    def __init__(self, faults: list[str]) -> None:
+    def __init__(self, faults: list[str] | str) -> None:
+        faults = faults.split("\n") if isinstance(faults, str) else faults  # a task queue passes the message
         super().__init__("\n".join(faults))
         self.faults = faults
 

@@ -1,6 +1,7 @@
 """Errors on their way to another process."""
 
 import copy
+import json
 import pickle
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
@@ -45,6 +46,26 @@ def test_copy_of_an_error_says_all_that_the_error_says(error, duplicate):
     other = duplicate(error)
     assert (type(other), str(other), other.args) == (type(error), str(error), error.args)
     assert vars(other) == vars(error)
+
+
+@pytest.mark.parametrize(
+    "error", [one for one in every_error() if isinstance(one, BankError)], ids=lambda error: type(error).__name__
+)
+def test_error_is_made_again_from_its_args_in_json_as_celery_does(error):
+    other = type(error)(*json.loads(json.dumps(error.args)))
+    assert other.refusal == REFUSAL
+    assert other.code is Code.FAILED_PRECONDITION
+    assert str(other) == other.args[0] == "a has 1, 5 needed"
+    assert repr(other) == f"{type(error).__name__}('a has 1, 5 needed')"
+
+
+@pytest.mark.parametrize("fields", [(), ({"code": "OF_A_LATER_VERSION", "new_field": 1},)])
+def test_error_that_another_version_stored_keeps_its_message(fields):
+    assert InsufficientFunds("too little", *fields).refusal == Refusal(Code.UNKNOWN, "UNKNOWN", "too little")
+
+
+def test_invalid_configuration_is_made_again_from_its_args():
+    assert errors.ConfigInvalid(*errors.ConfigInvalid(["one fault", "another"]).args).faults == ["one fault", "another"]
 
 
 def pay():

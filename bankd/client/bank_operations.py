@@ -14,7 +14,7 @@ from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.options import BATCH_SIZE
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.errors import AccountNotFound, NotATransfer
+from bankd.errors import NotATransfer, TransferNotFound
 from bankd.types import LINEARIZABLE, ReadMode
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ class BankOperations(Client, Protocol):
           InvalidReversal: less than `amount` is left after other reversals, the original moved no money or is a
             reversal itself, or it has 100 reversals already, which is the limit (K20).
           InsufficientFunds: the account that was paid has too little.
-          AccountNotFound: no transfer has the id `original`.
+          TransferNotFound: no transfer has the id `original`.
           NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
@@ -181,7 +181,7 @@ class BankOperations(Client, Protocol):
         """
         try:
             return await run(self, calls.get_transfer_status(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
-        except AccountNotFound:
+        except TransferNotFound:
             return None
 
     async def transfer_many(

@@ -13,7 +13,7 @@ from bankd.client.options import BATCH_SIZE
 from bankd.client.results import Transfer
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
-from bankd.errors import AccountNotFound, Code, InvalidArgument, NotAllowed, Refusal
+from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE, PAYMENT_KINDS, Currency, LegKind, ReadMode
 
 
@@ -103,7 +103,7 @@ class TransactionOperations(Client, Protocol):
         """
         try:
             return await run(self, calls.get_transaction(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
-        except AccountNotFound:
+        except TransferNotFound:
             return None
 
     async def reverse_transaction(
@@ -123,7 +123,7 @@ class TransactionOperations(Client, Protocol):
         Raises:
           InvalidReversal: nothing is left, the original was refused, or one of its legs cannot be reversed (K20).
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
-          AccountNotFound: no transaction has the id `original`.
+          TransferNotFound: no transaction has the id `original`.
           InvalidArgument: `original` is the id of one leg of several. `reverse` pays back a single leg.
           NotAllowed: the caller is a tenant, and the transaction has a leg between other accounts.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.

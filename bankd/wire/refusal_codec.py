@@ -22,6 +22,7 @@ _ERROR_BY_REASON: Final[Mapping[str, type[BankError]]] = {
     "LIMIT_EXCEEDED": errors.LimitExceeded,
     "INVALID_REVERSAL": errors.InvalidReversal,
     "NOT_A_TRANSFER": errors.NotATransfer,
+    "TRANSFER_NOT_FOUND": errors.TransferNotFound,
     "HOLD_NOT_FOUND": errors.HoldNotFound,
     "SNAPSHOT_NOT_FOUND": errors.SnapshotNotFound,
 }
