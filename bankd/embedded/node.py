@@ -64,14 +64,14 @@ class EmbeddedNode:
     def start(self) -> Run:
         """Do the part of `open` that does not wait."""
         with forks.guard:
-            self._run = run = self._run or self._new_run()
-        return run
+            if self._run is None or self._run.is_stopped:
+                self._run = self._new_run()
+                self._run.start()
+            return self._run
 
     def stop(self) -> Run | None:
-        """Do the part of `close` that does not wait. Return None if the node was closed already."""
-        with forks.guard:
-            run, self._run = self._run, None
-        if run is not None:
+        """Do the part of `close` that does not wait. Return None if the node was never opened."""
+        if (run := self._run) is not None:
             run.stop()
         return run
 
@@ -84,7 +84,7 @@ class EmbeddedNode:
 
     def _serving(self) -> Run:
         run = self._run
-        if run is None:
+        if run is None or run.is_stopped:
             raise Unavailable(CLOSED)
         if (refusal := run.refusal) is not None:
             raise Unavailable(refusal)

@@ -6,6 +6,9 @@ is told the cause.
 
 Invariant: each connection to `Run.listener` is served by the node, or is closed after the cause is known. So no client
 waits for a node that has ended.
+
+Ctrl-C can cut the caller's thread short at any call. So a `Run` does nothing until `start`, when its owner has stored
+it, and `stop` and `wait_ended` work however far `start` or an earlier `stop` has come.
 """
 
 import atexit
@@ -34,12 +37,31 @@ from bankd.node.tasks.readiness import can_read
 log = logging.getLogger("bankd.embedded")
 
 POLL_S: Final = 0.001  # between two looks at a node that begins or ends
+FLAG_POLL_S: Final = 0.05  # One thread that waits for a flag wakes at once. Others notice it after this time.
 
 CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
 
 
+class _Flag:
+    """An event that survives Ctrl-C. An interrupted `threading.Event.wait` can keep the lock that `set` needs."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._wakeup = threading.Lock()
+        self._wakeup.acquire()
+
+    def set(self) -> None:
+        self._is_set = True
+        with suppress(RuntimeError):  # It was set before.
+            self._wakeup.release()
+
+    def wait(self) -> None:
+        while not self._is_set:
+            self._wakeup.acquire(timeout=FLAG_POLL_S)
+
+
 class Run:
-    """One start of a node: its thread, which begins at once, and the way in which that ended."""
+    """One start of a node: its thread, and the way in which that ended."""
 
     def __init__(self, config: Config, folder: Path | None, *, listens: bool, clock_ns: Callable[[], int]) -> None:
         self.listener = PairListener()
@@ -47,12 +69,15 @@ class Run:
         self._process = os.getpid()
         self._stop_asked = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._is_stopped = False
+        self._has_begun = False  # The thread runs, and has seen no `stop` before.
+        self.is_stopped = False
         self._is_ready = False
-        self._settled = threading.Event()  # It is set when the node is ready, or has ended.
-        self._ended = threading.Event()
+        self._settled = _Flag()  # It is set when the node is ready, or has ended.
+        self._ended = _Flag()
         self._failure: BaseException | None = None
         self._refusal: Refusal | None = None
+
+    def start(self) -> None:
         # The thread is a daemon, because Python waits for other threads before it calls `_close_all`.
         threading.Thread(target=self._main, name="bank", daemon=True).start()
 
@@ -77,8 +102,10 @@ class Run:
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
         with forks.guard:
-            self._is_stopped = True
-            if self._token is not None and self._process == os.getpid():
+            self.is_stopped = True
+            if not self._has_begun:
+                self._end(None)
+            elif self._token is not None and self._process == os.getpid():
                 with suppress(trio.RunFinishedError):
                     self._token.run_sync_soon(self._stop_asked.set)
 
@@ -86,32 +113,39 @@ class Run:
         if self._process == os.getpid():
             self._ended.wait()
 
+    def _end(self, failure: BaseException | None) -> None:
+        with forks.guard:
+            self._failure = failure
+            self._refusal = CLOSED if failure is None else _failed(failure)
+            self.listener.close_waiting()
+            _runs.discard(self)
+        self._ended.set()
+        self._settled.set()
+
     # The node's thread
 
     def _main(self) -> None:
-        _runs.add(self)
+        with forks.guard:
+            if self.is_stopped:
+                return
+            self._has_begun = True
+            _runs.add(self)
         failure: BaseException | None = None
         try:
             trio.run(self._serve)
         except BaseException as error:
             failure = _cause_of(error)
-        with forks.guard:
-            self._failure = failure
-            self._refusal = CLOSED if failure is None else _failed(failure)
-            self.listener.close_waiting()
         try:
             if failure is not None and self._is_ready:  # Otherwise `wait_ready` raises it.
                 bug = None if isinstance(failure, NodeError) else failure
-                log.error("bank_closed why=%r", self._refusal.message, exc_info=bug)
+                log.error("bank_closed why=%r", _failed(failure).message, exc_info=bug)
         finally:
-            _runs.discard(self)
-            self._ended.set()
-            self._settled.set()
+            self._end(failure)
 
     async def _serve(self) -> None:
         with forks.guard:
             self._token = trio.lowlevel.current_trio_token()
-            if self._is_stopped:
+            if self.is_stopped:
                 return
         disk = MemoryDisk() if self._folder is None else FolderDisk()
         environment = guest_environment(disk, self.listener, listens=self._listens, clock_ns=self._clock_ns)

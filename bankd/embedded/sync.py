@@ -16,15 +16,22 @@ class SyncEmbeddedBank(SyncBankClient):
         self._node = node
 
     def __enter__(self) -> Self:
-        self._node.open()
-        return super().__enter__()
+        try:
+            self._node.open()
+            return super().__enter__()
+        except BaseException:
+            self._node.close()
+            raise
 
     def close(self) -> None:
         """Close the bank and release its folder, once no other thread is in a call.
 
-        Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty.
+        Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
+        Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.
         """
         try:
             super().close()
-        finally:
             self._node.close()
+        except BaseException:  # With `finally`, Ctrl-C could cut the node's only `close` short.
+            self._node.close()
+            raise
