@@ -1,12 +1,12 @@
 """Define the methods for transfers, once for both clients (see operations.py)."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import date
 from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
-from bankd.client.core import calls
+from bankd.client.core import calls, reversals
 from bankd.client.core.arguments import read_mode, whole
 from bankd.client.core.records import header_of
 from bankd.client.core.transactions import transaction_row
@@ -122,11 +122,14 @@ class BankOperations(Client, Protocol):
         timeout_s: float | None = None,
         memo: str = "",
         reference: str = "",
+        value_date: date | str | None = None,
+        force: bool = False,
     ) -> Transfer:
         """Pay back the transfer with the id `original`, in whole or in part, and return the reversal.
 
         The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
         that has not been paid back yet. `original` may be a capture, or one leg of a transaction, such as "order-7#2".
+        `value_date` and `force` work as in `transfer`. The value date of the original is not taken over.
 
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
@@ -137,7 +140,8 @@ class BankOperations(Client, Protocol):
           InsufficientFunds: the account that was paid has too little.
           TransferNotFound: no transfer has the id `original`.
           NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg.
-          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          IdConflict: `tx_id` is recorded with other fields. Without an `amount`, that includes a reversal that has left
+            something to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s = countdown(self, timeout_s)
@@ -149,20 +153,31 @@ class BankOperations(Client, Protocol):
             first = None
         if first is None:
             reversal = await TransactionOperations.reverse_transaction(
-                self, original, tx_id=tx_id, memo=memo, reference=reference, timeout_s=left_s()
+                self,
+                original,
+                tx_id=tx_id,
+                memo=memo,
+                reference=reference,
+                value_date=value_date,
+                force=force,
+                timeout_s=left_s(),
             )
             return header_of(reversal)
         if amount is None:
-            amount = first.amount - first.reversed
-            with suppress(NotATransfer):  # the ledger will find the conflict
-                if tx_id is not None and (
-                    sent := await BankOperations.get_transfer_status(self, tx_id, timeout_s=left_s())
-                ):
-                    amount = sent.amount  # a retry must ask for the same
-        row = calls.reversal_row(first, amount, id_or_new(self, tx_id), memo=memo, reference=reference)
-        done = await self._driver.run_row(row, left_s())
+            amount = await _rest(self, first, tx_id, left_s)
+        reversals.check_left(first, amount)
+        tx_id, back = id_or_new(self, tx_id), (first.target, first.source, amount)
+        if value_date is None and force is False:  # a plain transfer, which older clusters take, too
+            row = calls.transfer_row(
+                *back, tx_id, memo=memo, reference=reference, reverses=first.tx_id, currency=first.currency
+            )
+            done = await self._driver.run_row(row, left_s())
+        else:
+            leg = legs.transfer(*back, currency=first.currency, reverses=first.tx_id, force=force)
+            alone = transaction_row([leg], tx_id, memo, reference, value_date, None)
+            [done] = (await self._driver.run_row(alone, left_s())).legs
         if done.error is not None:
-            raise calls.reversal_error(first, done.error)
+            raise reversals.with_limit(first, done.error)
         return done
 
     async def get_transfer_status(
@@ -241,3 +256,18 @@ class BankOperations(Client, Protocol):
         made = batches.batches(columns, batch_size, self._driver.make_ids)
         answers = await self._driver.run_batches(made, self._options.limit_s(timeout_s), batches.PACE)
         return results.TransferResults([batch.transfers for batch in made], answers)
+
+
+async def _rest(client: Client, original: Transfer, tx_id: str | None, left_s: Callable[[], float]) -> int:
+    """Return the amount that reverses all that is left of a transfer (core/reversals.py). Raises IdConflict."""
+    sent = None
+    if tx_id is not None:
+        with suppress(TransferNotFound, NotATransfer):  # the id is free, or the ledger will find the conflict
+            sent = await run(client, calls.get_transfer_status(tx_id, LINEARIZABLE), left_s())
+    if sent is None:
+        return original.amount - original.reversed
+    if reversals.is_part([sent], [original]):
+        original = await run(client, calls.get_transfer_status(original.tx_id, LINEARIZABLE), left_s())
+        if reversals.is_part([sent], [original]):
+            raise reversals.id_of_a_part(sent.tx_id, original.tx_id)
+    return sent.amount

@@ -5,16 +5,14 @@ from datetime import date
 from typing import Protocol
 
 from bankd.client import legs as make_leg
-from bankd.client.core import calls, transactions
+from bankd.client.core import calls, reversals, transactions
 from bankd.client.core.arguments import read_mode, text
-from bankd.client.core.refusals import nothing_to_reverse
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.options import BATCH_SIZE
-from bankd.client.results import Transfer
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
 from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal, TransferNotFound
-from bankd.types import LINEARIZABLE, PAYMENT_KINDS, Currency, LegKind, ReadMode
+from bankd.types import LINEARIZABLE, Currency, ReadMode
 
 
 class TransactionOperations(Client, Protocol):
@@ -114,11 +112,14 @@ class TransactionOperations(Client, Protocol):
         memo: str = "",
         reference: str = "",
         timeout_s: float | None = None,
+        value_date: date | str | None = None,
+        force: bool = False,
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
-        `hold`, are not undone, and no hold reopens.
+        `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` as in
+        `submit`. The value date of the original is not taken over.
 
         Raises:
           InvalidReversal: nothing is left, the original was refused, or one of its legs cannot be reversed (K20).
@@ -126,7 +127,7 @@ class TransactionOperations(Client, Protocol):
           TransferNotFound: no transaction has the id `original`.
           InvalidArgument: `original` is the id of one leg of several. `reverse` pays back a single leg.
           NotAllowed: the caller is a tenant, and the transaction has a leg between other accounts.
-          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          IdConflict: `tx_id` is recorded with other fields, or for a reversal that has left something to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, original = countdown(self, timeout_s), text("original", original)
@@ -139,9 +140,16 @@ class TransactionOperations(Client, Protocol):
             message = f"this caller does not see all legs of {original}, so it must reverse its own by their ids"
             raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
         sent = None if tx_id is None else await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
-        legs = _reversing_legs(first, sent)
+        if sent is not None and reversals.is_part(sent.legs, first.legs):
+            first = await run(self, calls.get_transaction(original, LINEARIZABLE), left_s())
+            if reversals.is_part(sent.legs, first.legs):
+                raise reversals.id_of_a_part(sent.tx_id, original)
+        legs = [
+            make_leg.transfer(leg.target, leg.source, amount, currency=leg.currency, reverses=leg.tx_id, force=force)
+            for leg, amount in reversals.rests(first, sent)
+        ]
         return await TransactionOperations.submit(
-            self, legs, tx_id=tx_id, memo=memo, reference=reference, timeout_s=left_s()
+            self, legs, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, timeout_s=left_s()
         )
 
     async def add_currency(
@@ -195,25 +203,3 @@ class TransactionOperations(Client, Protocol):
         `read` and `at_least` work as in `get_balance`.
         """
         return await run(self, calls.list_closed_periods(mode_of(self, read, at_least)), timeout_s)
-
-
-def _reversing_legs(original: Transaction, sent: Transaction | None) -> list[Leg]:
-    """Return the legs that reverse a transaction. `sent` is what is recorded under the id of the reversal.
-
-    A retry must send the legs of the first try, although less may be left by now.
-    """
-    paid = {leg.tx_id: leg for leg in reversed(original.legs) if leg.ok and leg.kind in PAYMENT_KINDS}
-    rests = [(leg, leg.amount - leg.reversed) for leg in paid.values() if leg.reversed < leg.amount]
-    # If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
-    if sent is not None and all(leg.reverses in paid for leg in sent.legs) and not (sent.ok and rests):
-        rests = [(paid[leg.reverses], leg.amount) for leg in sent.legs]
-    if not rests:
-        why = "was reversed already" if paid else "moved no money"
-        if not paid and any(leg.ok and leg.kind is LegKind.HOLD for leg in original.legs):
-            why += " (a hold is released, and only its captures are reversed)"
-        raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}")
-    return [_reversing_leg(leg, amount) for leg, amount in rests]
-
-
-def _reversing_leg(paid: Transfer, amount: int) -> Leg:
-    return make_leg.transfer(paid.target, paid.source, amount, currency=paid.currency, reverses=paid.tx_id)

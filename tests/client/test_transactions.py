@@ -283,6 +283,65 @@ def test_part_of_a_transaction_is_never_taken_for_the_whole(bank):
     assert balances(bank, "b", "fees") == [92, 3]
 
 
+@pytest.mark.parametrize("method", ["reverse", "reverse_transaction"])
+@pytest.mark.parametrize("part", [10, 50], ids=["less than the rest", "as much as the rest"])
+def test_refund_of_all_conflicts_with_the_id_of_a_part(bank, method, part):
+    bank.transfer("a", "b", 100, tx_id="pay")
+    bank.reverse("pay", part, tx_id="refund")
+    with pytest.raises(errors.IdConflict, match="only a part of pay") as conflict:
+        getattr(bank, method)("pay", tx_id="refund")
+    assert conflict.value.differs == ("amount",)
+    assert bank.reverse("pay", part, tx_id="refund").repeated
+    assert [getattr(bank, method)("pay", tx_id="rest").repeated for _ in range(2)] == [False, True]
+    assert balances(bank, "b") == [0]
+
+
+def test_refund_of_a_whole_transaction_conflicts_with_the_id_of_its_half(bank):
+    bank.submit([legs.transfer("a", "b", 8), legs.transfer("a", "fees", 2)], tx_id="t")
+    half = [legs.transfer("fees", "a", 1, reverses="t#2"), legs.transfer("b", "a", 4, reverses="t#1")]
+    bank.submit(half, tx_id="refund")
+    with pytest.raises(errors.IdConflict):
+        bank.reverse("t", tx_id="refund")
+
+
+@pytest.mark.parametrize("method", ["reverse", "reverse_transaction"])
+def test_retry_of_a_refund_is_no_conflict_if_the_first_try_arrives_between_its_reads(server, monkeypatch, method):
+    with closing(SyncBankClient(server.address)) as bank, closing(SyncBankClient(server.address)) as first_try:
+        bank.transfer("a", "b", 100, tx_id="pay")
+        run = type(bank._driver).run
+
+        async def run_then_refund(driver, call, timeout_s):
+            found = await run(driver, call, timeout_s)
+            monkeypatch.undo()
+            first_try.reverse("pay", tx_id="refund")
+            return found
+
+        monkeypatch.setattr(type(bank._driver), "run", run_then_refund)
+        assert getattr(bank, method)("pay", tx_id="refund").repeated
+
+
+@pytest.mark.parametrize(
+    ("method", "paid"), [("reverse", CHECKOUT[:1]), ("reverse", CHECKOUT), ("reverse_transaction", CHECKOUT)]
+)
+def test_chargeback_is_forced_and_has_a_value_date(bank, method, paid):
+    bank.submit(paid, tx_id="t")
+    bank.transfer("b", "fees", 97)
+    with pytest.raises(errors.InsufficientFunds):
+        getattr(bank, method)("t", value_date=DAY)
+    for repeated in (False, True):
+        back = getattr(bank, method)("t", tx_id="back", force=True, value_date=DAY)
+        assert (back.value_date, back.repeated) == (DAY, repeated)
+    assert {(leg.force, leg.value_date) for leg in bank.get_transaction("back").legs} == {(True, DAY)}
+    assert balances(bank, "a", "b") == [1000, -97]
+
+
+@pytest.mark.parametrize("method", ["reverse", "reverse_transaction"])
+def test_refund_of_an_unknown_id_is_about_the_transfer_and_released_handlers_catch_it(bank, method):
+    with pytest.raises(errors.AccountNotFound) as missing:
+        getattr(bank, method)("unknown")
+    assert type(missing.value) is errors.TransferNotFound
+
+
 # Accounts
 
 

@@ -15,7 +15,6 @@ import attrs
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
 from bankd.client.core.pending import Call, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
-from bankd.client.core.refusals import nothing_to_reverse
 from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
 from bankd.client.hold_results import Hold, HoldsPage
 from bankd.client.result_parts import EXPONENT, fast_maker
@@ -40,11 +39,10 @@ from bankd.core.ledger.validation import (
     validate_value,
 )
 from bankd.core.versions import TRANSACTIONS_SINCE, known_kinds, version_of_kinds
-from bankd.errors import BankError, Code, InvalidReversal, Refusal
+from bankd.errors import Code, Refusal
 from bankd.types import (
     LINEARIZABLE,
     NO_FLOOR,
-    REVERSALS_MAX,
     AccountId,
     Currency,
     LegKind,
@@ -340,25 +338,6 @@ def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: obj
             row.optional = {**row.optional, name: value}
             row.since = needed_version(row.optional)
     return row
-
-
-def reversal_row(original: Transfer, amount: int, tx_id: str, **given: object) -> TransferRow:
-    """Return a transfer that pays back `amount` of `original`. Raises InvalidReversal if nothing is left of it."""
-    if original.status is not TransferStatus.COMMITTED_OK or (amount == 0 and original.reversed == original.amount):
-        moved = "was reversed already" if original.reversed else "moved no money"
-        raise nothing_to_reverse(original.tx_id, f"transfer {original.tx_id} {moved}", amount)
-    given |= {"reverses": original.tx_id, "currency": original.currency}
-    return transfer_row(original.target, original.source, amount, tx_id, **given)
-
-
-def reversal_error(original: Transfer, error: BankError) -> BankError:
-    """Name the limit if that is why a reversal was refused. The ledger records only that nothing could be returned."""
-    rest = original.amount - original.reversed
-    if not isinstance(error, InvalidReversal) or error.left or not rest or len(original.reversals) < REVERSALS_MAX:
-        return error
-    message = f"transfer {original.tx_id} has {REVERSALS_MAX} reversals already, which is the limit for one transfer"
-    metadata = {**error.metadata, "limit": str(REVERSALS_MAX)}
-    return to_error(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
 
 def batches(

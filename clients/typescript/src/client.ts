@@ -447,7 +447,8 @@ export class BankClient {
       throw toError({ code: 'INVALID_ARGUMENT', reason: 'NOT_A_TRANSACTION', message, retryable: false, metadata: {} });
     }
     const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
-    return this.submit({ ...fields, legs: reversingLegs(first, sent) }, left());
+    const latest = sent?.ok ? await this.#getTransaction(original, left()) : first; // the first try may have arrived between the two reads
+    return this.submit({ ...fields, legs: reversingLegs(latest, sent) }, left());
   }
 
   /**

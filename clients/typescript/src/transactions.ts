@@ -144,7 +144,7 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
 
 /**
  * The legs that pay back what is left of a transaction, last first. `sent` is what is recorded under the id of the reversal: a retry must send
- * the legs of the first try, although less may be left by now.
+ * the legs of the first try, although less may be left by now. `original` must not be older than `sent`.
  */
 export function reversingLegs(original: RecordedTransaction, sent: Transaction | null): Leg[] {
   if (original.legs.some(({ legs: count }) => count > original.legs.length)) {
@@ -153,8 +153,13 @@ export function reversingLegs(original: RecordedTransaction, sent: Transaction |
   }
   const paid = new Map(original.legs.filter(({ ok, kind }) => ok && (kind === 'transfer' || kind === 'capture')).reverse().map((leg) => [leg.txId, leg]));
   let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
-  // If `sent` took effect and something is left, it did not reverse the whole, and the ledger must find the conflict.
-  if (sent?.legs.every(({ reverses }) => paid.has(reverses)) && !(sent.ok && rests.length > 0)) {
+  if (sent?.legs.every(({ reverses }) => paid.has(reverses))) {
+    // A reversal of all leaves nothing. The ledger cannot find this conflict, because the part may be as large as the rest.
+    if (sent.ok && rests.length > 0) {
+      const message = `id ${sent.txId} is recorded for a reversal of only a part of ${original.txId}, so the rest needs a new id`;
+      const metadata = { client_tx_id: sent.txId, reverses: original.txId, differs: 'amount' };
+      throw toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata });
+    }
     rests = sent.legs.map(({ reverses, amount }) => ({ leg: paid.get(reverses)!, amount }));
   }
   if (rests.length === 0) {

@@ -76,6 +76,10 @@ test('a whole transaction is reversed once, last leg first', async () => {
   await assert.rejects(bank.reverseTransaction('order'), InvalidReversalError);
   await assert.rejects(bank.reverseTransaction('order#1'), { reason: 'NOT_A_TRANSACTION' });
   assert.deepEqual(await balances('ann', 'seller', 'tax'), [1000n, 0n, 0n]);
+  await bank.transfer({ from: 'ann', to: 'seller', amount: 100n, txId: 'paid' });
+  await bank.transfer({ from: 'seller', to: 'ann', amount: 50n, reverses: 'paid', txId: 'half' });
+  await assert.rejects(bank.reverseTransaction('paid', { txId: 'half' }), IdConflictError);
+  await bank.reverseTransaction('paid');
 });
 
 test('each of many gets its own answer', async () => {

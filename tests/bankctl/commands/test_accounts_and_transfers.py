@@ -307,6 +307,15 @@ def test_a_transfer_is_reversed_in_parts_and_never_by_more_than_it_moved(ask, se
     assert ask("status t1 -o json").json["reversals"] == "r1,r3"
 
 
+def test_a_reversal_of_all_is_not_answered_by_that_of_a_part(ask, server):
+    server.reads = 4
+    ask("transfer acct1 acct2 3.00 --tx-id t1")
+    ask("reverse t1 --amount 1.50 --tx-id r1")
+    ran = ask("reverse t1 --tx-id r1")
+    assert ran.exit == 7
+    assert ran.err.startswith("error: ID_CONFLICT: id r1 is recorded for a reversal of only a part of t1")
+
+
 def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, server):
     """The original may be a reversal itself, or have as many reversals as it can."""
     server.reads = 4

@@ -364,7 +364,7 @@ def test_reversal_beyond_the_limit_names_it_unless_all_was_returned(server, amou
             bank.reverse("t", 1)
         assert ("has 100 reversals already" in str(refused.value)) is names_limit
         assert refused.value.metadata.get("limit") == ("100" if names_limit else None)
-        assert bank.reverse("t", tx_id="r99").repeated, "the last one that was made may be sent again"
+        assert bank.reverse("t", 1, tx_id="r99").repeated, "the last one that was made may be sent again"
 
 
 @every_client
