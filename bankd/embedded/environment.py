@@ -77,7 +77,7 @@ class PairListener(trio.abc.Listener[Transport]):
 class FolderDisk(OsDisk):
     """The real disk, with a lock that no forked child keeps, and whose refusal says how to share a bank."""
 
-    def lock(self, directory: Path) -> OsLock:
+    def take_lock(self, directory: Path) -> OsLock:
         advice = (
             f" (a folder can be open only once; to share the bank between processes, serve it with "
             f"`bankd serve {directory}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"

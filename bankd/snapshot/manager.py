@@ -156,6 +156,21 @@ class SnapshotManager:
             reader.close()
         self._readers.clear()
 
+    # Files that another program has deleted
+
+    def check_history_for_start(self) -> None:
+        """Raise DiskFailed if history files are missing without which the newest snapshot does not count. Blocks."""
+        self._store.history.require_ids(self._store.newest_files)
+
+    def replace_missing_later(self) -> None:
+        """Have the replica take a new snapshot if the newest is missing."""
+        self.sending.put(self._replace_missing)
+
+    def _replace_missing(self) -> Work[None]:
+        for snapshot in (yield from blocking(self._store.forget_missing)):
+            self._log_event(SnapshotEvent.DAMAGED, snapshot.index, "its file was deleted or moved")
+            self._post(SnapshotUnreadable(snapshot))
+
     # Taking
 
     def _take_in_time(self, due: SnapshotDue) -> Work[None]:

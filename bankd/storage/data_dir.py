@@ -25,6 +25,7 @@ from bankd.storage.files.disk import Disk, DiskLock, OsDisk
 from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
+from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.install_data_dir import finish_replacement, read_identity
 from bankd.storage.log.wal import Wal, WalOptions
 from bankd.types import ClusterId, DirectoryId, NodeId
@@ -35,10 +36,11 @@ __all__ = ["DataDir", "Identity"]
 class DataDir:
     """An open data directory. Holds the lock until `close`, or until the process ends."""
 
-    def __init__(self, path: Path, identity: Identity, lock: DiskLock, *, is_new: bool) -> None:
+    def __init__(self, disk: Disk, path: Path, identity: Identity, lock: DiskLock, *, is_new: bool) -> None:
         self.path = path
         self.identity = identity
         self.is_new = is_new  # whether `open_or_create` has just created it
+        self._disk = disk
         self._lock = lock
 
     @classmethod
@@ -100,7 +102,7 @@ class DataDir:
         except BaseException:
             lock.close()
             raise
-        return cls(path, identity, lock, is_new=is_new)
+        return cls(disk, path, identity, lock, is_new=is_new)
 
     @property
     def path_text(self) -> str:
@@ -114,6 +116,11 @@ class DataDir:
     @property
     def snapshot_dir(self) -> Path:
         return self.path / SNAPSHOTS
+
+    def check(self) -> None:
+        """Check that the directory is still the one that was opened. Raises as `read_identity` does."""
+        if (found := read_identity(self._disk, self.path)) != self.identity:
+            raise changed_meanwhile(self.path / META, "deleted or moved" if found is None else "replaced")
 
     def close(self) -> None:
         """Release the lock. Close the files in the directory first."""

@@ -73,7 +73,7 @@ def test_children_are_told_to_serve_the_bank_and_keep_no_lock_and_kill_loses_not
 
 def test_closed_lock_is_free_although_a_child_still_has_a_copy(tmp_path):
     lock = OsLock(tmp_path)
-    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[lock._descriptor]):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=lock._descriptors):
         lock.close()
         OsLock(tmp_path).close()
 

@@ -29,12 +29,14 @@ from bankd.node.io.transport import Transport
 from bankd.node.tasks.acceptor import Acceptor
 from bankd.node.tasks.clock_watch import watch_clock
 from bankd.node.tasks.currency_sums import add_up_currencies
+from bankd.node.tasks.folder_watch import watch_folder
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.history_repair import repair_history
 from bankd.node.tasks.readiness import report_readiness
 from bankd.node.tasks.supply_watch import watch_supplies
 from bankd.node.tasks.watched_files import watch_files
 from bankd.snapshot.start import tick_s
+from bankd.storage.files.disk import OsDisk
 
 LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
@@ -65,6 +67,8 @@ async def run_tasks(
         core.start_soon(node.receiver.run)
         core.start_soon(node.loop.release_appends)
         core.start_soon(watch_supplies, config, environment, node)
+        if isinstance(environment.disk, OsDisk):  # No other program can reach a disk in memory.
+            core.start_soon(watch_folder, node, worker_thread)
         core.start_soon(watch_clock, node)
         core.start_soon(acceptor.check_connections)
         core.start_soon(watch_files, refresh, worker_thread, environment.reload)

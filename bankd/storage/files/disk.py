@@ -8,6 +8,9 @@ Rules:
   using the file: after a failed fsync the kernel may drop the dirty pages and report success next
   time (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 - A name is durable only after `fsync_dir` on its directory, bytes only after `sync` on their file.
+- A person or a tool may delete, move or overwrite what a running node has open, and the kernel lets its writes go on.
+  So in a directory that it has locked, `OsDisk` changes nothing once the lock is lost (lock.py). It also refuses to
+  continue a file whose last write is gone, and a sync fails if the file no longer has its name.
 """
 
 import errno
@@ -15,12 +18,14 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import ParamSpec, Protocol, TypeVar
+from typing import Final, ParamSpec, Protocol, TypeVar
 
 from bankd.errors import DiskFailed, DiskFull
 from bankd.file_errors import remedy
 from bankd.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
-from bankd.storage.files.lock import OsLock
+from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_file
+
+LAST_BYTES: Final = 512  # of a write, which are read again before the next one; a batch of the log ends with a sector
 
 
 class Readable(Protocol):
@@ -192,38 +197,94 @@ class OsFile:
         os.close(self._descriptor)
 
 
+class LockedFile(OsFile):
+    """A file in a directory that this process has locked. It notices what other programs do to it."""
+
+    def __init__(self, path: Path, descriptor: int, lock: OsLock) -> None:
+        super().__init__(path, descriptor)
+        self._lock = lock
+        self._name = os.fsencode(path)
+        self._opened = os.fstat(descriptor)
+        self._last: bytes | bytearray = b""  # the end of the last write
+        self._last_offset = 0
+
+    def pwrite(self, data: bytes | bytearray, offset: int) -> None:
+        self._lock.check()
+        if self._last and self.pread(len(self._last), self._last_offset) != self._last:
+            raise changed_meanwhile(self.path, "overwritten")
+        self._last = b""
+        super().pwrite(data, offset)
+        self._last = data[-LAST_BYTES:]
+        self._last_offset = offset + len(data) - len(self._last)
+
+    def sync(self) -> None:
+        super().sync()
+        require_same_file(self._name, self._opened)
+
+    def truncate(self, size: int) -> None:
+        self._lock.check()
+        self._last = b""
+        super().truncate(size)
+
+
 class OsDisk:
     """The operating system's files."""
 
+    _locks: tuple[OsLock, ...] = ()
+
     def lock(self, directory: Path) -> OsLock:
+        lock = self.take_lock(directory)
+        self._locks = (lock, *(earlier for earlier in self._locks if earlier.is_held))
+        return lock
+
+    def take_lock(self, directory: Path) -> OsLock:
+        """A subclass overrides this, and not `lock`, which makes the disk check the lock from then on."""
         return OsLock(directory)
+
+    def _check_lock(self, path: Path) -> OsLock | None:
+        """Return the lock that this disk holds for a path, if any. Raises DiskFailed if it is lost."""
+        for lock in self._locks:
+            if lock.is_held and path.is_relative_to(lock.directory):
+                lock.check()
+                return lock
+        return None
+
+    def _open(self, path: Path, flags: int) -> OsFile:
+        lock = self._check_lock(path)
+        descriptor = os.open(path, flags | os.O_RDWR | O_BINARY, 0o600)
+        return OsFile(path, descriptor) if lock is None else LockedFile(path, descriptor, lock)
 
     @_disk_operation
     def open(self, path: Path) -> OsFile:
-        return OsFile(path, os.open(path, os.O_RDWR | O_BINARY))
+        return self._open(path, 0)
 
     @_disk_operation
     def create(self, path: Path) -> OsFile:
-        return OsFile(path, os.open(path, os.O_RDWR | os.O_CREAT | O_BINARY, 0o600))
+        return self._open(path, os.O_CREAT)
 
     @_disk_operation
     def listdir(self, path: Path) -> list[str]:
+        self._check_lock(path)
         return sorted(os.listdir(path))
 
     @_disk_operation
     def mkdir(self, path: Path) -> None:
+        self._check_lock(path)
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     @_disk_operation
     def rename(self, source: Path, target: Path) -> None:
+        self._check_lock(target)
         os.replace(source, target)
 
     @_disk_operation
     def unlink(self, path: Path) -> None:
+        self._check_lock(path)
         os.unlink(path)
 
     @_disk_operation
     def rmdir(self, path: Path) -> None:
+        self._check_lock(path)
         os.rmdir(path)
 
     @_disk_operation
@@ -232,6 +293,7 @@ class OsDisk:
 
     @_disk_operation
     def free_bytes(self, path: Path) -> int:
+        self._check_lock(path)
         stat = os.statvfs(path)
         return stat.f_bavail * stat.f_frsize
 

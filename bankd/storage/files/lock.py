@@ -1,19 +1,25 @@
 """Lock a data directory on a real disk, so that only one process uses it at a time.
 
-The file LOCK is locked with flock, so the kernel releases it when the process ends. It contains the pid of the holder,
-which a second process shows in its error message.
+There are two locks, both with flock, so the kernel releases them when the process ends:
 
-Commands that only read a directory take a shared lock, and do not change the file. A node that starts meanwhile is
+- The file LOCK, which is the only lock that programs up to 0.2.0 know. It contains the pid of the holder, which a
+  second process shows in its error message.
+- The directory itself, whose lock still holds after someone has deleted LOCK. NFS has no such lock.
+
+Neither helps if the directory is moved away and another one takes its path. So the holder checks before each write that
+the path still leads to its own LOCK (disk.py). That also ends it before an older program gets in through a new LOCK.
+
+Commands that only read a directory take shared locks, and do not change the file. A node that starts meanwhile is
 refused, and its message names the last process that held the exclusive lock.
 """
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from bankd.errors import DataDirLocked, DataDirUnusable
+from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed
 from bankd.file_errors import explain
 from bankd.os_files import lock_file, sync_directory, unlock_file
 from bankd.storage.files.file_names import LOCK
@@ -46,10 +52,15 @@ class OsLock:
             why = f"{error.strerror} ({CHECK_ALL})" if isinstance(error, PermissionError) else explain(error)
             where = "" if error.filename == str(directory) else f"{error.filename}: "
             raise DataDirUnusable(f"the data directory {directory} cannot be used: {where}{why}") from error
-        self._descriptor: int | None = descriptor
+        self.directory = directory
+        self._path = os.fsencode(directory / LOCK)
+        self._descriptors = [descriptor]
         self._process = os.getpid()
         try:
+            self._file = os.fstat(descriptor)
             _flock(descriptor, directory, advice, shared=False)
+            self._descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
+            _flock_directory(self._descriptors[-1], directory, advice, shared=False)
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         except BaseException as error:
@@ -58,42 +69,67 @@ class OsLock:
                 raise _not_locked(directory, error) from error
             raise
 
+    @property
+    def is_held(self) -> bool:
+        return bool(self._descriptors)
+
+    def check(self) -> None:
+        """Raise DiskFailed unless the path of the directory still leads to the file that is locked."""
+        require_same_file(self._path, self._file)
+
     def close(self) -> None:
         """Release the lock. Calling this again does nothing.
 
         A forked child shares the lock until it closes its copy. So the process that took the lock releases it for both,
         and a child only closes its copy.
         """
-        descriptor, self._descriptor = self._descriptor, None
-        if descriptor is not None:
+        while self._descriptors:
+            descriptor = self._descriptors.pop()  # LOCK is the last, so that its next holder finds the directory free.
             if self._process == os.getpid():
                 with suppress(OSError):
                     unlock_file(descriptor)
             os.close(descriptor)
 
 
+def require_same_file(path: bytes, opened: os.stat_result) -> None:
+    """Raise DiskFailed unless `path` leads to a file that is open. `opened` is what fstat has said of that file."""
+    try:
+        found = os.stat(path)
+    except (FileNotFoundError, NotADirectoryError):
+        raise changed_meanwhile(os.fsdecode(path), "deleted or moved") from None
+    except OSError as error:
+        raise DiskFailed(f"{os.fsdecode(path)} cannot be reached any more: {explain(error)}") from error
+    if found.st_ino != opened.st_ino or found.st_dev != opened.st_dev:
+        raise changed_meanwhile(os.fsdecode(path), "replaced")
+
+
+def changed_meanwhile(path: Path | str, how: str) -> DiskFailed:
+    """Make the error for a file of a running node that another program has changed."""
+    return DiskFailed(
+        f"{path} was {how} while the bank was running, so further writes could be lost "
+        "(check the data directory with `bankd verify`, then start again)"
+    )
+
+
 @contextmanager
 def shared_lock(directory: Path) -> Iterator[None]:
-    """Keep nodes from starting on the directory while the block runs.
-
-    A directory without LOCK was never used or is a copy, and needs no lock.
+    """Keep nodes from starting on the directory while the block runs. LOCK is not created if it is missing.
 
     Raises:
       DataDirLocked: another process holds the exclusive lock. The message names its pid.
-      DataDirUnusable: the lock file cannot be opened or locked.
+      DataDirUnusable: the directory or the lock file cannot be opened or locked.
     """
-    try:
-        descriptor = os.open(directory / LOCK, os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError:
+    with ExitStack() as opened:
+        for path, flock in ((directory / LOCK, _flock), (directory, _flock_directory)):
+            try:
+                descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                raise DataDirUnusable(f"{path} cannot be opened: {explain(error)}") from error
+            opened.callback(os.close, descriptor)
+            flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
         yield
-        return
-    except OSError as error:
-        raise DataDirUnusable(f"{directory / LOCK} cannot be opened: {explain(error)}") from error
-    try:
-        _flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
-        yield
-    finally:
-        os.close(descriptor)
 
 
 def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> None:
@@ -106,6 +142,17 @@ def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> No
         ) from error
     except OSError as error:
         raise _not_locked(directory, error) from error
+
+
+def _flock_directory(descriptor: int, directory: Path, advice: str, *, shared: bool) -> None:
+    try:
+        lock_file(descriptor, shared=shared)
+    except BlockingIOError as error:
+        raise DataDirLocked(
+            f"the data directory {directory} is in use by another process, although {LOCK} does not name it{advice}"
+        ) from error
+    except OSError:
+        pass  # NFS locks only what is open for writing, which a directory cannot be.
 
 
 def _not_locked(directory: Path, error: OSError) -> DataDirUnusable:

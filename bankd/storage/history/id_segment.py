@@ -22,7 +22,7 @@ A segment of references has no links, the pieces of its filter are empty, and it
 
 import re
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from itertools import pairwise
 from struct import Struct
@@ -122,6 +122,12 @@ def names_from(file: HistoryFile, names: Sequence[str]) -> list[str]:
     """Return the names of the segments that begin with this file, longest segment first."""
     name = re.compile(rf"{file.number:010}-\d{{10}}{re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
     return sorted(filter(name.fullmatch, names), reverse=True)
+
+
+def is_indexed(file: HistoryFile, names: Iterable[str]) -> bool:
+    """Whether one of these names is that of a segment with the ids of the file."""
+    name = re.compile(rf"(\d{{10}})-(\d{{10}}){re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
+    return any(int(found[1]) <= file.number <= int(found[2]) for found in filter(None, map(name.fullmatch, names)))
 
 
 class Source(Protocol):

@@ -26,8 +26,10 @@ from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, DiskFile, Readable
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
+from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
 from bankd.storage.history.format import content_hash, content_id_in, file_name
+from bankd.storage.history.id_segment import is_indexed
 from bankd.storage.history.reader import HistoryReader
 
 ID_BYTES: Final = 15  # the disk space of one id in the index
@@ -171,6 +173,13 @@ class HistoryStore:
             self._sizes.pop(name, None)
         if others:
             self._disk.fsync_dir(self.directory)
+
+    def require_ids(self, files: Sequence[HistoryFile]) -> None:
+        """Raise DiskFailed if a file is missing together with its part of the id index. A start needs one of them."""
+        names = set(self._names())
+        for file in files:
+            if file_name(file) not in names and not is_indexed(file, names):
+                raise changed_meanwhile(self.directory / file_name(file), "deleted or moved")
 
     def segment_names(self, *, of_references: bool = False) -> list[str]:
         """List the segments of the id index, or those of the index by reference."""

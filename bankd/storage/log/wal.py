@@ -34,6 +34,7 @@ from bankd.core.raft.ready import Persist
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import STATE
 from bankd.storage.files.identity import Identity
+from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.log.records import (
     BATCH_BYTES_MAX,
     EDGE,
@@ -278,6 +279,17 @@ class Wal:
             del self._sizes[name]
             deleted += 1
         return deleted
+
+    def check_files(self) -> None:
+        """Raise DiskFailed if a segment is missing or was cut. Only the thread that prunes may call this."""
+        sizes = self._sizes.copy()  # in one step, because another thread may be rolling
+        names = self._disk.listdir(self._directory)
+        for name, size in sizes.items():
+            if name not in names:
+                raise changed_meanwhile(self._directory / name, "deleted or moved")
+            with closing(self._disk.open(self._directory / name)) as file:
+                if file.size() < size:
+                    raise changed_meanwhile(self._directory / name, "cut")
 
     def close(self) -> None:
         """Close the files. Does not sync."""

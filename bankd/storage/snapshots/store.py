@@ -208,6 +208,16 @@ class SnapshotStore:
             self._snapshots.remove(stored)
             self._damaged.append(DamagedSnapshot(stored.name, reason))
 
+    def forget_missing(self) -> list[SnapshotRef]:
+        """Return the snapshots that another program has deleted, and no longer list them."""
+        if self._directory.name not in self._disk.listdir(self._directory.parent):
+            self._disk.mkdir(self._directory)
+            self._disk.fsync_dir(self._directory.parent)
+        names = self._disk.listdir(self._directory)
+        missing = [stored.ref for stored in self._snapshots if stored.name not in names]
+        self._snapshots = [stored for stored in self._snapshots if stored.name in names]
+        return missing
+
     def _find(self, snapshot: SnapshotRef) -> _Stored | None:
         return next((stored for stored in self._snapshots if stored.ref == snapshot), None)
 
