@@ -16,7 +16,7 @@ only the certificate counts. The file holds no secret: a token is 32 random byte
 import re
 import tomllib
 from base64 import urlsafe_b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 
@@ -40,6 +40,8 @@ _PREFIX_BYTES_MAX: Final = {
 _LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
 _KEYS: Final = ("role", *_LISTS, "token")
 
+LogDenial = Callable[[str, str, str, str, str], None]  # takes the caller's name and host, the call, why, and the reason
+
 
 def make_token(random: bytes) -> str:
     """Return a new token, made of TOKEN_BYTES unpredictable bytes."""
@@ -50,6 +52,11 @@ def make_token(random: bytes) -> str:
 def hash_token(token: str) -> str:
     """Return what the file holds in place of the token. It is random, so no salt and no slow hash are needed."""
     return f"sha256:{sha256(token.encode(errors='surrogateescape')).hexdigest()}"
+
+
+def name_for_log(name: str, *, has_token: bool) -> str:
+    """Return how the log names a caller. `name` is empty if this process knows none for its token or certificate."""
+    return name or ("?" if has_token else "anonymous")
 
 
 @attrs.frozen

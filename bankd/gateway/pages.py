@@ -1,9 +1,8 @@
 """Serve a gateway's pages for monitoring: health for load balancers and containers, and metrics for Prometheus."""
 
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from ssl import SSLContext
 from typing import Final
 
 import anyio
@@ -87,15 +86,12 @@ def gateway_pages(
 
 
 @asynccontextmanager
-async def serving_pages(
-    address: str, pages: Mapping[str, Page], visitors: Visitors, tls_context: Callable[[], SSLContext | None]
-) -> AsyncIterator[None]:
-    """Serve the pages while the block runs. `tls_context` returns the present context, or None for plain text.
+async def serving_pages(address: str, server: HttpServer) -> AsyncIterator[None]:
+    """Serve the pages while the block runs.
 
     Raises:
       OSError: the address cannot be used.
     """
-    server = HttpServer(pages, visitors.rights_of, tls_context)
     host, port = split_address(address)
     async with (
         await anyio.create_tcp_listener(local_host=host, local_port=port) as listener,

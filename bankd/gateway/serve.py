@@ -22,7 +22,7 @@ from math import inf
 from typing import Final
 
 import trio
-from trio_util import move_on_when
+from trio_util import move_on_when, periodic
 
 from bankd.client.options import ClientOptions, parse_endpoints
 from bankd.config import Config
@@ -34,6 +34,7 @@ from bankd.grpc_api.health import HealthService
 from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
 from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.server import GrpcServer
+from bankd.process.audit_log import AuditLog
 from bankd.process.memory import read_share_bytes
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
 from bankd.tls.credentials import CertificateFiles, Credentials
@@ -82,12 +83,14 @@ async def _serve(
     health = HealthService(tuple(SERVICES))
     share_bytes = read_share_bytes()
     rpc_handlers = RpcHandlers(connections, in_flight_max=config.limits.max_in_flight, held_bytes_max=share_bytes)
+    audit = AuditLog(logging.getLogger("bankd.gateway.audit"), trio.current_time)
     server = make_server(
         rpc_handlers,
         health,
         connections.flush,
         age_s_max=config.gateway.max_connection_age_s or inf,
         find_standing=connections.find_standing,
+        log_denial=audit.denial,
         share_bytes=share_bytes,
         open_bytes_max=share_bytes,
         held_bytes_max=2 * share_bytes,
@@ -98,7 +101,7 @@ async def _serve(
             serving.start_soon(server.run)
             systemd.notify(STARTED)
             pages_certificate = _pages_certificate(config)
-            async with _http_side(config, connections, rpc_handlers, health, pages_certificate):
+            async with _http_side(config, connections, rpc_handlers, health, pages_certificate, audit):
                 async with trio.open_nursery() as background:
                     background.start_soon(_feed_watchdog, systemd)
                     background.start_soon(
@@ -109,6 +112,7 @@ async def _serve(
                         connections.note_token_needed,
                     )
                     background.start_soon(connections.close_unused)
+                    background.start_soon(_flush, audit)
                     background.start_soon(_refresh, [one for one in (certificate, pages_certificate) if one], signals)
                     await signals.first.wait()
                     systemd.notify(STOPPING)
@@ -144,15 +148,23 @@ def _http_side(
     rpc_handlers: RpcHandlers,
     health: HealthService,
     certificate: ServerCertificate | None,
+    audit: AuditLog,
 ) -> AbstractAsyncContextManager[None]:
     """Return the context that serves the pages of `gateway.http`. Their libraries are loaded only if it is set."""
     if not config.gateway.http:
         return nullcontext()
     from bankd.gateway.pages import Visitors, gateway_pages, serving_pages
+    from bankd.http.server import HttpServer
 
     pages = gateway_pages(rpc_handlers, health, certificate)
     tls_context = lambda: None if certificate is None else certificate.context  # noqa: E731
-    return serving_pages(config.gateway.http, pages, Visitors(connections), tls_context)
+    server = HttpServer(pages, Visitors(connections).rights_of, tls_context, audit.denial)
+    return serving_pages(config.gateway.http, server)
+
+
+async def _flush(audit: AuditLog) -> None:
+    async for _ in periodic(1.0):
+        audit.flush()
 
 
 async def _feed_watchdog(systemd: ServiceManager) -> None:

@@ -1,14 +1,17 @@
 """Put the gRPC server of the bank together, for a gateway (gateway/serve.py) or a node (node/grpc/server.py)."""
 
 import logging
+import re
 import resource
 from collections.abc import Callable
+from functools import partial
 from math import inf
 from typing import Final
 
 import attrs
 
 from bankd.address import is_loopback
+from bankd.auth.callers import LogDenial, name_for_log
 from bankd.errors import Code, Refusal
 from bankd.grpc_api.certificate import ServerCertificate
 from bankd.grpc_api.change_streams import ChangeStreams
@@ -16,7 +19,7 @@ from bankd.grpc_api.errors import TOKEN_NEEDED, to_grpc
 from bankd.grpc_api.health import SERVICE_NAME, HealthService
 from bankd.grpc_api.reflection import Reflection
 from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers, bearer_token, overloaded
-from bankd.grpc_server.calls import Service, Status
+from bankd.grpc_server.calls import Call, Service, Status
 from bankd.grpc_server.header_fields import FIELDS_BYTES_MAX
 from bankd.grpc_server.rights import STRANGER_S_MAX, Standing
 from bankd.grpc_server.server import GrpcServer
@@ -67,6 +70,8 @@ def make_server(
     connections_max: int | None = None,
     age_s_max: float = inf,
     find_standing: Callable[[str], Standing] = lambda token: Standing.HAS_RIGHTS,
+    find_name: Callable[[str], str] = lambda token: "",
+    log_denial: LogDenial = lambda *line: None,
     share_bytes: int = SHARE_BYTES_MAX,
     open_bytes_max: int = SHARE_BYTES_MAX,
     held_bytes_max: int = 2 * SHARE_BYTES_MAX,
@@ -76,7 +81,8 @@ def make_server(
 
     `on_received` sends the calls that have arrived together. `open_bytes_max` limits the memory for calls that have
     arrived, and `held_bytes_max` that for answers which their clients do not read. `share_bytes` is one share of the
-    process's memory (process/memory.py). `find_standing` gets the token of a call, or "".
+    process's memory (process/memory.py). `find_standing` and `find_name` get the token of a call, or "". The second
+    returns the name of its caller for `log_denial`, or "" if this process knows none.
     """
     bank = rpc_handlers.methods()
     if is_on():
@@ -95,6 +101,7 @@ def make_server(
         too_late=to_grpc(TOO_LATE),
         no_rights=to_grpc(TOKEN_NEEDED),
         find_standing=lambda authorization: find_standing(bearer_token(authorization)),
+        note_denial=partial(_note_denial, find_name, log_denial),
         open_bytes_max=open_bytes_max,
     )
     return GrpcServer(
@@ -107,6 +114,13 @@ def make_server(
         tls_connections_max=share_bytes // TLS_CONNECTION_SHARE_BYTES,
         turns=turns,
     )
+
+
+def _note_denial(find_name: Callable[[str], str], log_denial: LogDenial, call: Call, status: Status) -> None:
+    token = bearer_token(call.authorization)
+    who = name_for_log(find_name(token), has_token=bool(token))
+    method = re.sub(r"\B(?=[A-Z])", "_", call.path.decode().rpartition("/")[2]).lower()  # as the other protocol has it
+    log_denial(who, call.host.address, method, status.message, status.code.name)
 
 
 def _connections_max() -> int:

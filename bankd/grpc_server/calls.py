@@ -108,6 +108,7 @@ class Service:
     too_late: Status = Status(Code.DEADLINE_EXCEEDED, "the deadline of the call has passed")
     no_rights: Status = Status(Code.UNAUTHENTICATED, "a valid token is needed")  # for a large or slow request
     find_standing: FindStanding = allow_all
+    note_denial: Callable[["Call", Status], None] = lambda call, status: None  # for each call that lacks rights
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
     stranger_bytes: int = 0  # of open calls without rights, which `open_bytes` does not count
@@ -135,6 +136,7 @@ class Call(Stream):
         "_responding",
         "_service",
         "_stranger",
+        "authorization",
         "connection",
         "fields",
         "host",
@@ -142,6 +144,7 @@ class Call(Stream):
         "on_cancel",
         "on_end",
         "on_taken",
+        "path",
         "timeout_s",
     )
 
@@ -153,6 +156,7 @@ class Call(Stream):
         self.connection = connection
         self.host = host
         self.fields = _NO_FIELDS
+        self.path = self.authorization = b""  # these outlast `fields`
         self.timeout_s: float | None = None
         self.is_readable = is_readable
         self.on_cancel: Callable[[], None] | None = None
@@ -179,6 +183,8 @@ class Call(Stream):
         if not self.closed:
             head = b"" if self._responding else self._frames.fields
             self.connection.send_last_fields(self, head + encode_fields(status.fields()))
+            if status.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED):
+                self._service.note_denial(self, status)
             self._ended(status.code)
 
     def send(self, message: bytes) -> None:
@@ -230,7 +236,8 @@ class Call(Stream):
             self._method, self.timeout_s, self.missing_bytes = method, head.timeout_s, head.content_length
             self.fields, self._repeating = head.fields, head.repeating
             rights = self.connection.rights
-            authorization = b"" if self.is_readable else head.fields.get(b"authorization", b"")
+            self.path, self.authorization = head.path, head.fields.get(b"authorization", b"")
+            authorization = b"" if self.is_readable else self.authorization
             if authorization != rights.accepted and rights.find(authorization) is not Standing.HAS_RIGHTS:
                 self._stranger = authorization
             self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)

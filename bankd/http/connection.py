@@ -1,5 +1,6 @@
 """HTTP/1.1 on one stream: read a request, write its response. h11 knows the protocol, this module moves the bytes."""
 
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import aclosing
 from email.utils import formatdate
@@ -52,7 +53,9 @@ class HttpConnection:
             # The end of a request without a body; one with a body is answered, and ends the connection.
             http.next_event()
         except (h11.RemoteProtocolError, ValueError) as error:
-            why = Refusal(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", f"this is no request that can be read: {error}")
+            # h11 quotes the line that it refuses, which may have a token.
+            cause = re.split(r""":? (?:bytearray\()?b['"]""", str(error))[0]
+            why = Refusal(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", f"this is no request that can be read: {cause}")
             status = error.error_status_hint if isinstance(error, h11.RemoteProtocolError) else 400
             await self.send(attrs.evolve(refuse(why), status=status))
             return None

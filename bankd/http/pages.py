@@ -17,7 +17,6 @@ from typing import Final
 
 import attrs
 
-from bankd.auth.roles import Rights, check_page
 from bankd.errors import Code, Refusal
 
 log = logging.getLogger(__name__)
@@ -75,8 +74,8 @@ def refuse(refusal: Refusal) -> Response:
     return Response(text.encode(), status=STATUS[refusal.code], headers=HEADERS.get(refusal.code, ()))
 
 
-def answer(pages: Mapping[str, Page], request: Request, rights: Rights | None) -> Response:
-    """Return the page, or the reason why there is none. `rights` is None for an unknown caller.
+def answer(pages: Mapping[str, Page], request: Request) -> Response:
+    """Return the page for a caller who may read it, or the reason why there is none.
 
     An error in a page costs only this response.
     """
@@ -86,8 +85,6 @@ def answer(pages: Mapping[str, Page], request: Request, rights: Rights | None) -
         return refuse(Refusal(Code.NOT_FOUND, "PAGE_NOT_FOUND", f"there is no such page (there are {known})"))
     if request.method not in ("GET", "HEAD"):
         return refuse(Refusal(Code.UNIMPLEMENTED, "METHOD_UNKNOWN", "pages can only be read (use GET)"))
-    if (refusal := check_page(rights, request.path)) is not None:
-        return refuse(refusal)
     try:
         return page(request)
     except Exception:

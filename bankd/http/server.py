@@ -20,9 +20,10 @@ from typing import Final, TypeVar
 
 import anyio
 import attrs
-from anyio.abc import ByteStream
+from anyio.abc import ByteStream, SocketAttribute
 from anyio.streams.tls import TLSAttribute, TLSStream
 
+from bankd.auth.callers import LogDenial, name_for_log
 from bankd.auth.roles import PAGES, Rights, check_page
 from bankd.errors import Code, Refusal
 from bankd.http.connection import HttpConnection
@@ -56,8 +57,13 @@ class HttpServer:
     """`tls_context` returns the present one for new connections. If it returns None, they are plain text."""
 
     def __init__(
-        self, pages: Mapping[str, Page], find_rights: FindRights, tls_context: Callable[[], SSLContext | None]
+        self,
+        pages: Mapping[str, Page],
+        find_rights: FindRights,
+        tls_context: Callable[[], SSLContext | None],
+        log_denial: LogDenial,
     ) -> None:
+        self._log_denial = log_denial
         self._pages = pages
         self._find_rights = find_rights
         self._tls_context = tls_context
@@ -101,6 +107,7 @@ class HttpServer:
     async def _converse(self, stream: ByteStream, place: anyio.CancelScope) -> None:
         leaves_s = asks_by_s = anyio.current_time() + STRANGER_S_MAX
         context, owner = self._tls_context(), None
+        host = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
         if context is not None:
             with anyio.move_on_after(HANDSHAKE_S_MAX) as patience:
                 try:
@@ -126,7 +133,7 @@ class HttpServer:
             rights = await self._rights(request, owner)
             if rights is not None:
                 self._strangers.pop(place, None)
-            response = await self._answer(request, owner, rights)
+            response = await self._answer(request, owner, self._check(request, rights, host))
             if place in self._strangers and anyio.current_time() >= leaves_s:
                 response = attrs.evolve(response, headers=(*response.headers, ("connection", "close")))
             await self._respond(connection, request, response)
@@ -155,9 +162,17 @@ class HttpServer:
         oldest.cancel()
         return True
 
-    async def _answer(self, request: Request, owner: CertificateName | None, rights: Rights | None) -> Response:
+    def _check(self, request: Request, rights: Rights | None, host: str) -> Refusal | None:
+        """Return why this request is denied, and log that. Return None if it is allowed."""
+        denial = check_page(rights, request.path) if request.path in self._pages else None
+        if denial is not None:
+            who = name_for_log("" if rights is None else rights.caller, has_token=bool(request.token))
+            self._log_denial(who, host, "page", f"{request.path}: {denial.message}", denial.reason)
+        return denial
+
+    async def _answer(self, request: Request, owner: CertificateName | None, denial: Refusal | None) -> Response:
         async with self._turn:
-            response = await _work(lambda: answer(self._pages, request, rights))
+            response = await _work(lambda: answer(self._pages, request) if denial is None else refuse(denial))
             body = response.body
             if isinstance(body, Iterator):
                 pieces = []

@@ -24,7 +24,7 @@ log = logging.getLogger("bankd.node.logging_setup")
 
 # Operators configure these names, so a logger keeps its name when its module moves.
 LOGGERS: Final = {
-    "bankd.gateway": "certificate health node_server pages serve server service",
+    "bankd.gateway": "audit certificate health node_server pages serve server service",
     "bankd.grpc_server": "calls transport",
     "bankd.http": "pages server",
     "bankd.node": "acceptor access audit calls clock_watch dashboard encryption gossip_sender gossiper "
@@ -32,6 +32,7 @@ LOGGERS: Final = {
     "supply_watch watched_files",
     "bankd.tracing": "gateway",
 }
+AUDIT_LOGGERS: Final = ("bankd.node.audit", "bankd.gateway.audit")  # they write whatever `log.level` is
 COLORS: Final = {logging.WARNING: "33", logging.ERROR: "1;31", logging.CRITICAL: "1;31"}  # SGR codes
 _levels_before: Final[dict[str, int]] = {}  # the original level of each logger that the configuration changed
 _reloading: Final = Lock()  # signals may arrive faster than the file is read, and the last one must win
@@ -41,6 +42,12 @@ LINES_PER_SECOND_MAX: Final = 10  # enough to see what happens, and about 200 MB
 
 REPEATED_EVERY_S: Final = 600.0  # so that a truncated or rotated log still says what is wrong
 REMEMBERED_LINES_MAX: Final = 100
+TEXT_CHARS_MAX: Final = 200
+
+
+def quoted(text: str) -> str:
+    """Return text from outside quoted, escaped, and cut, so that it can neither start a line nor fill the log."""
+    return repr(text if len(text) <= TEXT_CHARS_MAX else text[:TEXT_CHARS_MAX] + "...")
 
 
 @attrs.define
@@ -55,12 +62,13 @@ class RateLimitedLog:
     """A log that writes at most `lines_max` lines per second, and later reports how many it suppressed.
 
     A warning with the same text as an earlier one is only counted, and is written with that count every ten minutes.
-    Repeated `info` lines are written each time.
+    Repeated `info` lines are written each time. `about` is appended to the line that reports suppressed ones.
     """
 
     def __init__(
-        self, log: logging.Logger, now_s: Callable[[], float], *, lines_max: int = LINES_PER_SECOND_MAX
+        self, log: logging.Logger, now_s: Callable[[], float], *, lines_max: int = LINES_PER_SECOND_MAX, about: str = ""
     ) -> None:
+        self._about = about
         self._lines_max = lines_max
         self._log = log
         self._now_s = now_s
@@ -69,14 +77,21 @@ class RateLimitedLog:
         self._written: dict[str, _Line] = {}  # recent warnings by their text, oldest first
 
     def warning(self, message: str, *arguments: object) -> None:
-        now_s, words = self._now_s(), message % arguments
+        self._write_or_count(logging.WARNING, message % arguments)
+
+    def counted_info(self, message: str, *arguments: object) -> None:
+        """Log at the level of `info`, and count repeats as `warning` does."""
+        self._write_or_count(logging.INFO, message % arguments)
+
+    def _write_or_count(self, level: int, words: str) -> None:
+        now_s = self._now_s()
         line = self._written.get(words)
         if line is not None and now_s - line.written_s < REPEATED_EVERY_S:
             line.held_back += 1
         elif self._has_room(int(now_s)):
             self._remember(words, now_s)
             count = "" if line is None else f" again={line.held_back + 1}"
-            self._log.warning("%s%s", words, count)
+            self._log.log(level, "%s%s", words, count)
 
     def info(self, message: str, *arguments: object) -> None:
         if self._has_room(int(self._now_s())):
@@ -86,14 +101,21 @@ class RateLimitedLog:
         """Forget the recent warnings, so that a problem that returns is logged immediately."""
         self._written.clear()
 
+    def flush(self) -> None:
+        """Report the lines that were suppressed in an earlier second now, and not only before the next line."""
+        self._begin(int(self._now_s()))
+
     def _has_room(self, second: int) -> bool:
+        self._begin(second)
+        self._lines += 1
+        return self._lines <= self._lines_max
+
+    def _begin(self, second: int) -> None:
         if second != self._second:
             held_back = max(self._lines - self._lines_max, 0)
             self._second, self._lines = second, 0
             if held_back:
-                self._log.warning("lines_held_back count=%d", held_back)
-        self._lines += 1
-        return self._lines <= self._lines_max
+                self._log.warning("lines_held_back count=%d%s", held_back, self._about)
 
     def _remember(self, words: str, now_s: float) -> None:
         self._written.pop(words, None)
@@ -174,9 +196,9 @@ def _apply(section: LogSection) -> None:
     while _levels_before:
         module, before = _levels_before.popitem()
         logging.getLogger(module).setLevel(before)
-    for module, level in section.levels:
+    for module, level in (*[(name, "info") for name in AUDIT_LOGGERS], *section.levels):
         logger = logging.getLogger(module)
-        _levels_before[module] = logger.level
+        _levels_before.setdefault(module, logger.level)
         logger.setLevel(level.upper())
         if module.startswith("bankd.") and not _is_logger(module):
             log.warning("log_module_unknown name=%s why='the program has no such logger'", module)

@@ -1,5 +1,6 @@
 """Who may do what at the gateway, with a real node behind it (docs/guarantees.md, K17; tests/FAULTS.md, X02)."""
 
+import re
 import signal
 
 import attrs
@@ -146,3 +147,23 @@ def test_new_certificate_is_shown_without_a_dropped_call(secured):
 
 def test_tokens_are_in_no_output(secured):
     assert not [token for token in (*TOKENS.values(), UNKNOWN_TOKEN) if token in secured.process.stderr]
+
+
+def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(secured, name):
+    at_node = attrs.evolve(secured, tls_address=secured.node_tls_address)
+    with at_node.channel(TOKENS[Role.OPERATOR]) as channel:
+        refused(lambda: Bank(channel).transfer("mine", "b", 1, name))
+    with at_node.channel(TOKENS[Role.MANAGER]) as channel:
+        Bank(channel).create(name, 7)
+    for place in (secured, at_node):
+        with place.channel(UNKNOWN_TOKEN) as channel:
+            refused(lambda: Bank(channel).account("mine"))
+    stranger = r"audit who=\? host=\S+ call=get_account what=.* result=UNAUTHENTICATED"
+    for read_log, line in (
+        (secured.node_log.read_text, r"audit who=operator host=\S+ call=transfer what=.* result=PERMISSION_DENIED"),
+        (secured.node_log.read_text, f"audit who=manager .* what='opening balance 7 for {name}' result=OK"),
+        (secured.node_log.read_text, stranger),
+        (lambda: secured.process.stderr, stranger),
+    ):
+        wait_until(line, lambda read_log=read_log, line=line: re.search(line, read_log()))
+        assert not any(token in read_log() for token in (UNKNOWN_TOKEN, *TOKENS.values()))

@@ -46,7 +46,7 @@ PAGES = {
 
 
 async def find_rights(token, owner):
-    return {"op": Rights(Role.OPERATOR), "read": Rights(Role.READER)}.get(token)
+    return {"op": Rights(Role.OPERATOR), "read": Rights(Role.READER, caller="ann")}.get(token)
 
 
 class Visitors:
@@ -65,8 +65,9 @@ class Visitors:
 
 
 @asynccontextmanager
-async def serving(pages=PAGES):
-    visitors, server = Visitors(), HttpServer(pages, find_rights, lambda: None)
+async def serving(pages=PAGES, denials=None):
+    denials = [] if denials is None else denials
+    visitors, server = Visitors(), HttpServer(pages, find_rights, lambda: None, lambda *line: denials.append(line))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.run, visitors.accept)
         yield visitors
@@ -238,7 +239,7 @@ def test_asyncio_runs_the_same_server():
     """On real sockets, as the gateway does."""
 
     async def main():
-        server = HttpServer(PAGES, find_rights, lambda: None)
+        server = HttpServer(PAGES, find_rights, lambda: None, lambda *line: None)
         listeners = await anyio.create_tcp_listener(local_host="127.0.0.1")
         async with listeners, anyio.create_task_group() as tasks:
             tasks.start_soon(server.run, listeners.listeners[0].accept)
@@ -248,3 +249,21 @@ def test_asyncio_runs_the_same_server():
             tasks.cancel_scope.cancel()
 
     anyio.run(main, backend="asyncio")
+
+
+async def test_denied_page_is_logged_with_its_caller(autojump_clock):
+    async with serving(denials=(denials := [])) as visitors:
+        for token in ("op", "read", "wrong", ""):
+            await visitors.connect().get("/secret", token=token)
+    assert [(who, why.partition(":")[0], reason) for who, _, _, why, reason in denials] == [
+        ("ann", "/secret", "PERMISSION_DENIED"),
+        ("?", "/secret", "UNAUTHENTICATED"),
+        ("anonymous", "/secret", "UNAUTHENTICATED"),
+    ]
+
+
+async def test_error_does_not_repeat_a_malformed_line_with_a_token(autojump_clock):
+    async with serving() as visitors:
+        stream = visitors.connect().stream
+        await stream.send(b"GET /secret HTTP/1.1\r\nhost: n1\r\nauthorization : Bearer bank_secret\r\n\r\n")
+        assert (await stream.receive()).endswith(b"this is no request that can be read: illegal header line\n")

@@ -20,7 +20,7 @@ from trio.testing import memory_stream_pair, open_stream_to_socket_listener
 from bankd.config.settings import Config, LogSection
 from bankd.errors import ConfigInvalid, Exit
 from bankd.node.admission.audit import log as audit_log
-from bankd.node.io.error_text import TEXT_CHARS_MAX, describe_error, innermost, peer_host, quoted
+from bankd.node.io.error_text import describe_error, innermost, peer_host
 from bankd.node.io.transport import TcpTransport
 from bankd.node.serve import run
 from bankd.process.logging_setup import (
@@ -28,8 +28,10 @@ from bankd.process.logging_setup import (
     LOGGERS,
     REMEMBERED_LINES_MAX,
     REPEATED_EVERY_S,
+    TEXT_CHARS_MAX,
     RateLimitedLog,
     configure_logging,
+    quoted,
     reload_logging,
 )
 from tests.bankctl.harness import Terminal

@@ -23,7 +23,9 @@ from bankd.config import Config
 from bankd.core.versions import CALLS_CHECKED_SINCE
 from bankd.errors import ConfigInvalid, Refusal
 from bankd.file_errors import explain
+from bankd.node.admission import audit
 from bankd.node.io.tls_stream import TlsStream
+from bankd.process.audit_log import AuditLog
 from bankd.status import AuthMode
 from bankd.tls.names import CertificateName, Holder
 from bankd.wire.hello import Hello
@@ -39,6 +41,7 @@ PresentRights = Callable[[], Rights | None]  # it returns None for an unknown ca
 class Access:
     def __init__(self, config: Config) -> None:
         """Raises ConfigInvalid: the file of callers has faults."""
+        self.audit = AuditLog(audit.log, trio.current_time)
         self._path = config.auth.tokens
         self._required = config.auth.required
         self._cluster = config.cluster.name

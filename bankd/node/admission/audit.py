@@ -1,8 +1,6 @@
-"""Log what operators do: one line for each administrative action, on the node that the caller is connected to.
+"""Log administrative actions, opening balances and denied calls, on the node that the caller is connected to.
 
-    audit who=ann host=10.0.0.5 call=change_members what='add n4' result=OK
-
-`result` is OK, or the reason of the refusal. A forwarded call is logged here, and not by the leader.
+`bankd/process/audit_log.py` writes the lines. A forwarded call is logged here, and not by the leader.
 
 A client repeats a membership change until it is complete, and reads a snapshot in many parts. Such calls add a line
 only if it differs from the last one. So a line says that the action began, and `configuration_changed` lines say how it
@@ -14,11 +12,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from bankd.errors import Refusal
-from bankd.node.io.error_text import quoted
-from bankd.process.logging_setup import RateLimitedLog
+from bankd.auth.callers import name_for_log
+from bankd.auth.roles import ADMINISTRATIVE
+from bankd.core.ledger.commands import AccountCreated, CreateAccount
+from bankd.errors import Code, ProtocolError, Refusal
+from bankd.process.audit_log import AuditLog
+from bankd.wire.client_codec import decode_create_account
 from bankd.wire.frames import Frame, FrameKind
-from bankd.wire.methods import Method
+from bankd.wire.methods import METHODS, Method
 from bankd.wire.refusal_codec import decode_refusal
 from bankd.wire.requests import (
     ChangeMembers,
@@ -26,44 +27,65 @@ from bankd.wire.requests import (
     ReadSnapshot,
     TransferLeadership,
     TriggerSnapshot,
+    Write,
     decode_request,
 )
 
 log = logging.getLogger("bankd.node.audit")
-log.setLevel(logging.INFO)  # also if log.level is higher
 
-ANONYMOUS: Final = "anonymous"
+FOLLOWED: Final = ADMINISTRATIVE | {Method.CREATE_ACCOUNT}  # the log needs the answers to these calls
 DECODED_BYTES_MAX: Final = 4096  # larger requests are not decoded for the log: any client can send one
 
 Note = Callable[[object], None]  # takes the answer to one call: a Refusal, or anything else
 
 
 class AuditTrail:
-    """Logs the administrative actions of one client.
+    """Logs the calls of one client."""
 
-    All clients share the two logs, which are rate limited: a client that repeats a call must not fill the disk. Refused
-    calls have a log of their own, so that they cannot hide the others.
-    """
-
-    def __init__(self, who: str, host: str, done: RateLimitedLog, refused: RateLimitedLog) -> None:
-        self._who = who or ANONYMOUS
+    def __init__(self, name: str, host: str, audit: AuditLog) -> None:
+        self._who = name_for_log(name, has_token=False)
         self._host = host
-        self._done = done
-        self._refused = refused
-        self._last = ""
+        self._audit = audit
+        self._last = ("", "", "")
 
     def follow(self, method: int, body: bytes) -> Note:
-        """Return the function that logs a call, given its answer."""
+        """Return the function that logs a call in FOLLOWED, given its answer."""
+        if method == Method.CREATE_ACCOUNT:
+            return partial(self._opened, body)
         return partial(self._answered, Method(method).name.lower(), *_describe(method, body))
 
+    def note_refusal(self, method: int, refusal: Refusal) -> None:
+        """Log a refusal if it is a denial. An administrative call has its line already."""
+        if refusal.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED) and method not in ADMINISTRATIVE:
+            call = Method(method).name.lower() if method in METHODS else "unknown"
+            self._audit.denial(self._who, self._host, call, refusal.message, refusal.reason)
+
     def _answered(self, call: str, what: str, continues: bool, answer: object) -> None:
-        result = answer.reason if isinstance(answer, Refusal) else "OK"
-        line = f"audit who={self._who} host={self._host} call={call} what={quoted(what)} result={result}"
-        if continues and line == self._last:
-            return
-        self._last = line
-        to = self._refused if isinstance(answer, Refusal) else self._done
-        to.info("%s", line)
+        line = call, what, answer.reason if isinstance(answer, Refusal) else "OK"
+        if not (continues and line == self._last):
+            self._last = line
+            self._audit.action(self._who, self._host, *line)
+
+    def _opened(self, body: bytes, answer: object) -> None:
+        if result := _result_of_opening(answer):
+            match decode_request(Method.CREATE_ACCOUNT, body):
+                case Write(command=CreateAccount(account, balance)) if balance:
+                    self._audit.opening(self._who, self._host, f"opening balance {balance} for {account}", result)
+
+
+def _result_of_opening(answer: object) -> str:
+    """Return what the log says about this answer to CreateAccount, or "" if the call certainly opened no account.
+
+    A repeat is logged too, because the node that took the first request may have ended before it wrote its line.
+    """
+    if isinstance(answer, Frame):
+        try:
+            answer = decode_create_account(answer.body)
+        except ProtocolError:
+            return "OUTCOME_UNKNOWN"
+    if isinstance(answer, AccountCreated) and answer.success:
+        return "REPEATED" if answer.repeated else "OK"
+    return answer.reason if isinstance(answer, Refusal) and answer.code is Code.UNKNOWN else ""
 
 
 def forwarded_answer(frame: Frame) -> object:

@@ -300,6 +300,8 @@ class Node:
 
     def refuse(self, replies: Replies, call_id: int, method: int, refusal: Refusal) -> None:
         self.counters.count_refusal(method, refusal.reason)
+        if replies.note_refusal is not None:
+            replies.note_refusal(method, refusal)
         replies.push_refusal(method, call_id, self.book.with_address(refusal))
 
     def observe(self, events: Sequence[ReplicaEvent]) -> None:

@@ -16,6 +16,7 @@ from bankd.driver.forwarding import CallCount
 from bankd.errors import ProtocolError, Refusal
 from bankd.grpc_api.shared_answers import transfer_answers
 from bankd.node.admission.access import PresentRights
+from bankd.node.admission.audit import AuditTrail
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, balance_answers, make_bundle, write_answers
 from bankd.node.grpc.call import Call
@@ -36,12 +37,18 @@ _DEADLINE: Final = attrgetter("deadline_s")
 class Caller:
     """One gRPC caller. Calls never wait here: the node refuses those beyond a limit, and `NodeCalls` retries them."""
 
-    def __init__(self, node: Node, name: str, rights: PresentRights | None, take: Take, balances: CallCount) -> None:
-        """`take` gets the answers. `balances` counts the balances that wait in the bundles of all callers."""
-        self.replies = _Answers(name, node.replica, take, balances)
+    def __init__(
+        self, node: Node, name: str, host: str, rights: PresentRights | None, take: Take, balances: CallCount
+    ) -> None:
+        """`take` gets the answers. `balances` counts the balances that wait in the bundles of all callers.
+
+        The gRPC server logs denials, because it also sees those that never reach the node.
+        """
+        self.replies = _Answers(name or host, node.replica, take, balances)
         self._node = node
         self._rights = rights
-        self._session = Session(node, self.replies, rights=rights)
+        trail = AuditTrail(name, host, node.access.audit)
+        self._session = Session(node, self.replies, rights=rights, audit=trail)
         self._clock = trio.lowlevel.current_clock().current_time
 
     @property

@@ -257,7 +257,7 @@ class NodeCalls:
             return None
         if len(self._callers) >= CALLERS_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.replies.busy}
-        caller = Caller(node, name or host, rights, self._take, self._bundled_balances)
+        caller = Caller(node, name, host, rights, self._take, self._bundled_balances)
         self._callers[token, host, writes] = caller
         return caller
 

@@ -28,6 +28,7 @@ from bankd.grpc_api.rpc_handlers import SERVICES, RpcHandlers
 from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
+from bankd.node.admission import audit
 from bankd.node.driver.node import Node
 from bankd.node.grpc.calls import NodeCalls
 from bankd.node.io.environment import Environment
@@ -35,6 +36,7 @@ from bankd.node.io.fair_queue import FairQueue
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import Health
 from bankd.node.serve import serve
+from bankd.process.audit_log import AuditLog
 from bankd.process.descriptors import grpc_connections_max
 from bankd.process.memory import read_share_bytes
 from bankd.status import SecurityStatus
@@ -115,6 +117,7 @@ class _NodeServer:
             self._calls, in_flight_max=config.limits.max_in_flight, held_bytes_max=held_bytes_max
         )
         self._health = HealthService(tuple(SERVICES))
+        self._audit = AuditLog(audit.log, trio.current_time)  # the node has none while it starts
         self._server: GrpcServer = make_server(
             self._handlers,
             self._health,
@@ -122,6 +125,8 @@ class _NodeServer:
             connections_max=grpc_connections_max(environment.open_files_max()),
             age_s_max=config.gateway.max_connection_age_s or inf,
             find_standing=self._find_standing,
+            find_name=self._find_name,
+            log_denial=self._audit.denial,
             share_bytes=share_bytes,
             open_bytes_max=held_bytes_max,
             held_bytes_max=held_bytes_max,
@@ -135,6 +140,10 @@ class _NodeServer:
         if node is None:
             return Standing.UNDECIDED
         return Standing.REFUSED if node.access.rights_by(token, None) is None else Standing.HAS_RIGHTS
+
+    def _find_name(self, token: str) -> str:
+        node = self.node_health.node
+        return "" if node is None else node.access.find_caller(token)[0]
 
     def add_plaintext(self, status: SecurityStatus) -> SecurityStatus:
         """Return what the node reports about its own port, with the plain text at `listen.grpc` added."""
@@ -200,6 +209,7 @@ class _NodeServer:
         before = ""
         async for _ in periodic(PROBE_INTERVAL_S):
             self._calls.follow_node()
+            self._audit.flush()
             why = self.node_health.why_not_ready()
             if not why or before or not self._health.is_serving:
                 await self._health.set_serving(not why, why)

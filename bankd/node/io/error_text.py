@@ -7,14 +7,13 @@ nor fill the log.
 import os
 from contextlib import suppress
 from socket import AF_INET, AF_INET6, gaierror
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import trio
 
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import TcpTransport
-
-TEXT_CHARS_MAX: Final = 200
+from bankd.process.logging_setup import quoted
 
 E = TypeVar("E", bound=BaseException)
 
@@ -70,8 +69,3 @@ def peer_host(stream: trio.abc.Stream) -> str:
         if isinstance(stream, TcpTransport) and stream.socket.family in (AF_INET, AF_INET6):
             return str(stream.socket.getpeername()[0]).removeprefix("::ffff:")  # an IPv4 client of "[::]"
     return "?"
-
-
-def quoted(text: str) -> str:
-    """Return `text` quoted, escaped, and cut to TEXT_CHARS_MAX."""
-    return repr(text if len(text) <= TEXT_CHARS_MAX else text[:TEXT_CHARS_MAX] + "...")

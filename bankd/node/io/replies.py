@@ -1,6 +1,7 @@
 """Where a node puts the answers for one caller, whichever protocol that caller speaks."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import Final
 
 from bankd.core.replica.effects import ReadDone
@@ -23,6 +24,7 @@ class Replies(ABC):
     def __init__(self, caller: str) -> None:
         """`caller` names who gets the answers, for the limits per caller (bankd/auth/limits.py)."""
         self.caller = caller
+        self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each with its method, for the log
         self.closed = False
         self.expected_bytes = 0  # estimated size of the answers still due
         self.expected_write_bytes = 0  # the part of them that answers writes

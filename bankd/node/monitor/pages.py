@@ -8,10 +8,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import asynccontextmanager
 from functools import partial
 from itertools import chain
+from typing import Any
 
 import anyio
 import trio
-from anyio.abc import ByteStream
+from anyio.abc import ByteStream, SocketAttribute
 from prometheus_client import Metric
 
 from bankd.auth.roles import Rights
@@ -21,6 +22,7 @@ from bankd.http.server import HttpServer
 from bankd.node.admission.access import Access
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.encryption import Encryption
+from bankd.node.io.error_text import peer_host
 from bankd.node.monitor.dashboard import Dashboard, static_pages
 from bankd.node.monitor.health import STARTING, Health
 from bankd.node.monitor.metrics import node_metrics
@@ -81,7 +83,8 @@ async def serving_pages(
         return access.rights_by(token, owner)
 
     dashboard = Dashboard(health, wall_ns)
-    server = HttpServer(node_pages(health, dashboard, more_metrics), find_rights, encryption.accepting_context)
+    pages = node_pages(health, dashboard, more_metrics)
+    server = HttpServer(pages, find_rights, encryption.accepting_context, access.audit.denial)
     log.info("pages_served address=%s", address)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dashboard.run)
@@ -105,6 +108,10 @@ class TrioStream(ByteStream):
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
+
+    @property
+    def extra_attributes(self) -> Mapping[Any, Callable[[], Any]]:
+        return {SocketAttribute.remote_address: lambda: (peer_host(self._stream), 0)}
 
     async def receive(self, max_bytes: int = 65536) -> bytes:
         try:

@@ -12,13 +12,13 @@ from typing import Final, assert_never
 import trio
 from trio_util import periodic
 
+from bankd.auth.callers import name_for_log
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
-from bankd.node.admission import audit
 from bankd.node.admission.audit import AuditTrail
 from bankd.node.admission.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.node.driver.node import Node
 from bankd.node.io.encryption import AcceptedStream
-from bankd.node.io.error_text import describe_error, peer_host, quoted
+from bankd.node.io.error_text import describe_error, peer_host
 from bankd.node.io.fair_queue import Work
 from bankd.node.io.handshake import receive_first_frames
 from bankd.node.io.pool import CHECK_INTERVAL_S, own_time, send_goaway
@@ -28,7 +28,7 @@ from bankd.node.io.transport import Transport
 from bankd.node.peers.gossip_receiver import GossipReceiver
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.requests import Connection
-from bankd.process.logging_setup import RateLimitedLog
+from bankd.process.logging_setup import RateLimitedLog, quoted
 from bankd.process.memory import share_bytes
 from bankd.types import NodeId
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
@@ -76,7 +76,6 @@ class Acceptor:
         self._node, self._gossiper = node, gossiper
         self._connections, self._encryption, self._access = node.connections, node.encryption, node.access
         self._warn = RateLimitedLog(log, trio.current_time).warning
-        self._audit_logs = [RateLimitedLog(audit.log, trio.current_time) for _ in range(2)]
 
     async def serve(self, stream: Transport) -> None:
         """Own one connection until either side ends it.
@@ -102,6 +101,7 @@ class Acceptor:
             self._fit_memory()
             self._connections.close_dead()
             self._node.rates.forget_idle(trio.current_time())
+            self._access.audit.flush()
             shortage = clients_shortage(*self._connections.clients)
             if shortage is not None and had_places:
                 log.warning("places_for_clients why=%r", f"this node {shortage.text}")
@@ -170,6 +170,9 @@ class Acceptor:
         if refusal is not None:
             peer, reason, why = quoted(theirs.node_id), refusal.reason, quoted(refusal.message)
             self._warn("handshake_refused peer=%s host=%s reason=%s why=%s", peer, peer_host(stream), reason, why)
+            if refusal.code is Code.UNAUTHENTICATED:
+                who = name_for_log("", has_token=bool(theirs.credentials))
+                self._access.audit.denial(who, peer_host(stream), "connect", refusal.message, reason)
             await stream.send_all(encode_frame(FrameKind.ERROR, Method.NONE, 0, encode_refusal(refusal)))
             return None
         decoder.frame_bytes_max = FRAME_BYTES_MAX
@@ -227,7 +230,8 @@ class Acceptor:
         match theirs.role:
             case PeerRole.CLIENT:
                 rights = self._access.rights_of(stream, theirs)
-                trail = AuditTrail(self._access.name_of(stream, theirs), peer_host(stream), *self._audit_logs)
+                trail = AuditTrail(self._access.name_of(stream, theirs), peer_host(stream), self._access.audit)
+                sender.note_refusal = trail.note_refusal
                 return Connection(self._node, sender, decoder, None, rights, trail)
             case PeerRole.PEER:
                 self._node.members.peer_accepted(theirs)

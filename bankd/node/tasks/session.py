@@ -15,7 +15,7 @@ import attrs
 import trio
 
 from bankd.auth.limits import Places
-from bankd.auth.roles import ADMINISTRATIVE, Rights, check_call
+from bankd.auth.roles import Rights, check_call
 from bankd.core.ledger.reads.within import Within
 from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
@@ -23,7 +23,7 @@ from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
 from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
-from bankd.node.admission.audit import AuditTrail, Note
+from bankd.node.admission.audit import FOLLOWED, AuditTrail, Note
 from bankd.node.admission.tenants import authorize_read, forwarded_as_seen
 from bankd.node.admission.writes import authorize_write, with_rights
 from bankd.node.driver.calls import PendingCall, answer_bytes
@@ -176,7 +176,7 @@ class Session:
     def _admit(self, call: IncomingCall, request: Request, places: Places, within: Within) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
         replies, method, room = self.replies, call.method, answer_bytes(request)
-        note = None if call.trace is None and method not in ADMINISTRATIVE else self._follow(call)[0]
+        note = None if call.trace is None and method not in FOLLOWED else self._follow(call)[0]
         replies.expect_answer(room, method in WRITES)
         places.take(replies.caller)
         # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
@@ -227,7 +227,7 @@ class Session:
     def _follow(self, call: IncomingCall) -> tuple[Note | None, bytes]:
         """Return what passes the call's answer to the audit log and to its span, and the trace for the leader."""
         audit = self._audit
-        note = None if audit is None or call.method not in ADMINISTRATIVE else audit.follow(call.method, call.body)
+        note = None if audit is None or call.method not in FOLLOWED else audit.follow(call.method, call.body)
         if call.trace is None or self._node.spans is None:
             return note, b""
         return self._node.spans.follow(call.method, call.trace, note)

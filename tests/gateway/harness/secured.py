@@ -3,6 +3,7 @@
 import re
 import ssl
 from contextlib import contextmanager
+from pathlib import Path
 
 import attrs
 import grpc
@@ -43,6 +44,7 @@ class Secured:
     http_address: str
     certificates: Certificates
     process: GatewayProcess
+    node_log: Path
 
     @property
     def ca(self):
@@ -87,7 +89,14 @@ def run_secured(folder):
             with gateway.channel() as channel:
                 assert SERVING in watch(channel)  # a leader is known
             yield Secured(
-                gateway.address, process.address, node_tls_address, tls_address, http_address, certificates, gateway
+                gateway.address,
+                process.address,
+                node_tls_address,
+                tls_address,
+                http_address,
+                certificates,
+                gateway,
+                process.log_path,
             )
 
 

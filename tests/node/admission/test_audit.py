@@ -1,20 +1,28 @@
-"""The line that each administrative action leaves in the log of the node that the caller is connected to."""
+"""The lines that administrative actions, denials and opening balances leave in the log of the caller's node."""
 
+import logging
 import re
 
+import pytest
 import trio
 
-from bankd.auth.roles import ADMINISTRATIVE, Role
+from bankd.auth.roles import ADMINISTRATIVE, ALLOWED, Role
 from bankd.client import BankClient
 from bankd.testing.in_process.client import client_environment
 from bankd.testing.in_process.scheduler import Process
 from bankd.testing.in_process.world import CLUSTER, address_of
-from bankd.wire.client_codec import encode_digest
+from bankd.wire.client_codec import encode_create_account, encode_digest
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from tests.in_process.harness.world import NODES, run_world
-from tests.node.admission.test_access import TOKENS, certificates, connect, protect, reason, tokens, wait_version  # noqa: F401
-from tests.node.io.test_encryption import greet
+from tests.node.admission.test_access import TOKENS, certificates, connect, pay, protect, reason, tokens, wait_version  # noqa: F401
+from tests.node.io.test_encryption import dial_tls, greet
+from tests.tls.certificates import client
+
+
+@pytest.fixture(autouse=True)
+def level(caplog):
+    caplog.set_level(logging.INFO, "bankd.node.audit")
 
 
 def lines(caplog):
@@ -57,7 +65,7 @@ def test_other_calls_leave_none(certificates, tokens, caplog):  # noqa: F811
         await world.start()
         await world.wait_leader()
         caller = await connect(world, certificates, NODES[0], TOKENS[Role.ADMIN])
-        for method in set(Method) - ADMINISTRATIVE:
+        for method in ALLOWED.keys() - ADMINISTRATIVE:
             await reason(caller, method)
         assert lines(caplog) == []
 
@@ -104,5 +112,66 @@ def test_calls_without_a_pause_cannot_fill_the_disk(caplog):
             for _ in range(100):
                 assert await reason(caller, Method.GET_DIGEST, body) == expected
             assert 1 < len(lines(caplog)) < 50
+
+    run_world(scenario)
+
+
+def test_every_denied_call_leaves_one_line_with_its_caller(certificates, tokens, caplog):  # noqa: F811
+    async def scenario(world):
+        protect(world, certificates, tokens)
+        await world.start()
+        await world.wait_leader()
+        await wait_version(world, 3)
+        for node_id in NODES:
+            teller = await connect(world, certificates, node_id, TOKENS[Role.TELLER])
+            guest = await connect(world, certificates, node_id, name="guest")
+            stranger = await dial_tls(world, certificates.credentials(client("nobody", CLUSTER)), node_id)
+            for _ in range(2):  # Only the calls of a known caller are logged again.
+                await reason(teller, Method.SUBMIT_TRANSFERS, pay("other"))
+                await reason(guest, Method.LIST_ACCOUNTS)
+            await greet(stranger, Hello(PeerRole.CLIENT, CLUSTER, credentials=b"bank_made_up"))
+            assert [re.sub(" (host=\\S+|what='.*')", "", line) for line in lines(caplog)] == [
+                "audit who=teller call=submit_transfers result=PERMISSION_DENIED",
+                "audit who=guest call=list_accounts result=UNAUTHENTICATED",
+                "audit who=teller call=submit_transfers result=PERMISSION_DENIED",
+                "audit who=? call=connect result=UNAUTHENTICATED",
+            ]
+
+    run_world(scenario)
+
+
+def test_flood_of_denied_calls_is_counted_and_hides_no_other_caller(certificates, tokens, caplog):  # noqa: F811
+    async def scenario(world):
+        protect(world, certificates, tokens)
+        await world.start(NODES[0])
+        teller, reader = [
+            await connect(world, certificates, NODES[0], TOKENS[one]) for one in (Role.TELLER, Role.READER)
+        ]
+        for caller in [teller] * 100 + [reader]:
+            await reason(caller, Method.SUBMIT_TRANSFERS, pay("other"))
+        await trio.sleep(3)
+        held_back = sum(map(int, re.findall(r"lines_held_back count=(\d+) who=teller kind=denied", caplog.text)))
+        *of_teller, last = lines(caplog)
+        assert (len(of_teller) < 50, len(of_teller) + held_back, "who=reader" in last) == (True, 100, True)
+
+    run_world(scenario)
+
+
+def test_opening_balance_is_logged_where_its_caller_is_connected(certificates, tokens, caplog):  # noqa: F811
+    async def scenario(world):
+        protect(world, certificates, tokens)
+        await world.start()
+        await world.wait_leader()
+        for node_id in NODES:
+            admin = await connect(world, certificates, node_id, TOKENS[Role.ADMIN])
+            for account, balance, request_id, result in (
+                (node_id, 500, node_id, "OK"),
+                (node_id, 500, node_id, "REPEATED"),
+                (node_id, 500, None, ""),  # It exists.
+                (f"{node_id}-empty", 0, None, ""),
+            ):
+                await reason(admin, Method.CREATE_ACCOUNT, encode_create_account(account, balance, request_id))
+                line = f"audit who=admin host=? call=create_account what='opening balance 500 for {node_id}' result="
+                assert lines(caplog) == ([line + result] if result else [])
 
     run_world(scenario)

@@ -7,11 +7,10 @@ import trio
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import HandshakeRefused
 from bankd.node.driver.calls import ANSWER_BYTES
-from bankd.node.io.error_text import TEXT_CHARS_MAX
 from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.process.descriptors import connection_limits
-from bankd.process.logging_setup import LINES_PER_SECOND_MAX
+from bankd.process.logging_setup import LINES_PER_SECOND_MAX, TEXT_CHARS_MAX
 from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
