@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from datetime import datetime
 from typing import Protocol
 
 import attrs
 
 from bankd.client import legs
 from bankd.client.core import calls
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import moment, money, read_mode, whole
 from bankd.client.core.call_errors import NOT_SENT
 from bankd.client.core.openings import PACE, AccountRequest, openings
@@ -49,16 +49,16 @@ class AccountOperations(Client, Protocol):
 
     async def create_account(
         self,
-        account: str,
+        account: TextLike,
         *,
-        initial_balance: int = 0,
-        request_id: str | None = None,
+        initial_balance: IntLike = 0,
+        request_id: TextLike | None = None,
         timeout_s: float | None = None,
         currency: str = "",
-        floor: int | None = None,
-        ceiling: int | None = None,
+        floor: IntLike | None = None,
+        ceiling: IntLike | None = None,
         state: AccountState | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         velocity: Iterable[Limit] | None = None,
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
@@ -111,14 +111,14 @@ class AccountOperations(Client, Protocol):
 
     async def update_account(
         self,
-        account: str,
+        account: TextLike,
         *,
-        floor: int | None = None,
-        ceiling: int | None = None,
+        floor: IntLike | None = None,
+        ceiling: IntLike | None = None,
         state: AccountState | str | None = None,
-        labels: Mapping[str, str | None] | None = None,
+        labels: Mapping[str, TextLike | None] | None = None,
         velocity: Iterable[Limit] | None = None,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
         """Change the settings that are named, in a transaction of one `legs.update`.
@@ -137,7 +137,12 @@ class AccountOperations(Client, Protocol):
         return await TransactionOperations.submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
 
     async def close_account(
-        self, account: str, *, sweep_to: str | None = None, tx_id: str | None = None, timeout_s: float | None = None
+        self,
+        account: TextLike,
+        *,
+        sweep_to: TextLike | None = None,
+        tx_id: TextLike | None = None,
+        timeout_s: float | None = None,
     ) -> Transaction:
         """Close an account, so that no money enters or leaves it. `update_account` can open it again.
 
@@ -164,7 +169,12 @@ class AccountOperations(Client, Protocol):
         raise error
 
     async def get_account(
-        self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self,
+        account: TextLike,
+        *,
+        read: ReadMode | None = None,
+        at_least: IntLike | None = None,
+        timeout_s: float | None = None,
     ) -> Account:
         """Return an account with its balance and its settings, and with when and how it was opened.
 
@@ -176,7 +186,12 @@ class AccountOperations(Client, Protocol):
         return await run(self, calls.get_account(account, mode_of(self, read, at_least)), timeout_s)
 
     async def get_balance(
-        self, account: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self,
+        account: TextLike,
+        *,
+        read: ReadMode | None = None,
+        at_least: IntLike | None = None,
+        timeout_s: float | None = None,
     ) -> Balance:
         """Return the balance of an account, with what is `held`, `incoming` and `available`.
 
@@ -191,15 +206,15 @@ class AccountOperations(Client, Protocol):
     async def list_accounts(
         self,
         *,
-        after: str = "",
-        limit: int = 100,
+        after: TextLike = "",
+        limit: IntLike = 100,
         system: bool = False,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
-        at_index: int | None = None,
+        at_index: IntLike | None = None,
         prefix: str = "",
-        labels: Mapping[str, str] | None = None,
-        at: "datetime | int | None" = None,
+        labels: Mapping[str, TextLike] | None = None,
+        at: TimeLike | None = None,
         balances_only: bool = False,
     ) -> AccountsPage:
         """Return a page of at most `limit` accounts (1 to 1,000) whose ids follow `after`, in byte order.
@@ -229,13 +244,13 @@ class AccountOperations(Client, Protocol):
         self,
         *,
         prefix: str = "",
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         system: bool = False,
         read: ReadMode | None = None,
-        at_least: int | None = None,
+        at_least: IntLike | None = None,
         timeout_s: float | None = None,
-        at: "datetime | int | None" = None,
-        at_index: int | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
     ) -> Sums:
         """Return the sum of the balances for each currency, at one log index.
 
@@ -250,19 +265,19 @@ class AccountOperations(Client, Protocol):
     async def trial_balance(
         self,
         *,
-        at: "datetime | int | None" = None,
-        at_index: int | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
         prefix: str = "",
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
     ) -> TrialBalance:
         """Return the balances of all accounts at one moment, and their sum for each currency, which is 0.
 
         The moment is right before the time `at`, or right after the log index `at_index`, or else now. A time is a
-        datetime with a time zone, or nanoseconds since 1970 UTC. If it has not come, the result has the present
-        balances, and is `provisional`. Accounts that were opened later are left out. `@opening`, which has paid the
-        opening balances, is included.
+        datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means the start of that day in UTC. If
+        it has not come, the result has the present balances, and is `provisional`. Accounts that were opened later are
+        left out. `@opening`, which has paid the opening balances, is included.
 
         `prefix` and `labels` select accounts as in `list_accounts`, by the labels that they have now. The sums are then
         those of the selected accounts. All accounts are kept in memory, and `iter_accounts` lists them without that.
@@ -289,7 +304,7 @@ class AccountOperations(Client, Protocol):
 
 
 def _moment_of(
-    client: Client, at: "datetime | int | None", at_index: int | None, read: ReadMode | None, at_least: int | None
+    client: Client, at: TimeLike | None, at_index: IntLike | None, read: ReadMode | None, at_least: IntLike | None
 ) -> tuple[Moment, ReadMode]:
     """Return the moment of a list or a sum, and its read mode. A state that lags may lack transfers before `at`."""
     at_ns = 0 if at is None else max(moment("at", at), 1)  # 0 would mean that there is no time

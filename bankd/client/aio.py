@@ -6,13 +6,13 @@ I/O (drivers/aio_driver.py). Most methods are defined in the modules `*_operatio
 """
 
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from datetime import datetime
 from types import TracebackType
 from typing import Self, Unpack
 
 from bankd.client.account_operations import AccountOperations
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.environment import SYSTEM, Environment
@@ -156,14 +156,14 @@ class BankClient:
     async def iter_accounts(
         self,
         *,
-        after: str = "",
+        after: TextLike = "",
         system: bool = False,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
         prefix: str = "",
-        labels: Mapping[str, str] | None = None,
-        at: "datetime | int | None" = None,
-        at_index: int | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
     ) -> AsyncIterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
@@ -195,7 +195,7 @@ class BankClient:
             after, index = page.next_after, page.index
 
     async def iter_holds(
-        self, account: str | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
+        self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
     ) -> AsyncIterator[Hold]:
         """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
 
@@ -212,7 +212,7 @@ class BankClient:
                 return
 
     async def iter_transfers(
-        self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
+        self, account: TextLike | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
     ) -> AsyncIterator[Transfer]:
         """Yield all recorded transfers that meet the conditions, of one account or of all.
 
@@ -231,7 +231,7 @@ class BankClient:
 
     async def watch(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
         after: str | int | None = None,
         read: ReadMode | None = None,
@@ -265,7 +265,7 @@ class BankClient:
 
     async def watch_pages(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
         after: str | int | None = None,
         read: ReadMode | None = None,

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
 from bankd.client.core import calls, reversals
-from bankd.client.core.arguments import read_mode, whole
+from bankd.client.core.argument_types import IntLike, TextLike
+from bankd.client.core.arguments import money, read_mode, whole
 from bankd.client.core.records import header_of
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, id_or_new, run
@@ -28,7 +29,7 @@ class LocalOperations(Client, Protocol):
         """Return a new id, which a program can store before it sends the transfer: `id_prefix`, then a UUIDv7."""
         return self._driver.make_id()
 
-    def make_tx_ids(self, count: int) -> list[str]:
+    def make_tx_ids(self, count: IntLike) -> list[str]:
         """Return `count` new ids like those of `make_tx_id`, as a column for `transfer_columns`."""
         if (count := whole("count", count)) < 0:
             raise ValueError(f"count must be 0 or more, not {count}")
@@ -40,17 +41,17 @@ class BankOperations(Client, Protocol):
 
     async def transfer(
         self,
-        source: str,
-        target: str,
-        amount: int,
+        source: TextLike,
+        target: TextLike,
+        amount: IntLike,
         *,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
-        memo: str = "",
-        reference: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
         currency: str = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         up_to: bool = False,
         force: bool = False,
     ) -> Transfer:
@@ -86,17 +87,17 @@ class BankOperations(Client, Protocol):
 
     async def try_transfer(
         self,
-        source: str,
-        target: str,
-        amount: int,
+        source: TextLike,
+        target: TextLike,
+        amount: IntLike,
         *,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
-        memo: str = "",
-        reference: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
         currency: str = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         up_to: bool = False,
         force: bool = False,
     ) -> Transfer:
@@ -115,13 +116,13 @@ class BankOperations(Client, Protocol):
 
     async def reverse(
         self,
-        original: str,
-        amount: int | None = None,
+        original: TextLike,
+        amount: IntLike | None = None,
         *,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
-        memo: str = "",
-        reference: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
         force: bool = False,
     ) -> Transfer:
@@ -163,8 +164,7 @@ class BankOperations(Client, Protocol):
                 timeout_s=left_s(),
             )
             return header_of(reversal)
-        if amount is None:
-            amount = await _rest(self, first, tx_id, left_s)
+        amount = await _rest(self, first, tx_id, left_s) if amount is None else money("amount", amount)
         reversals.check_left(first, amount)
         tx_id, back = id_or_new(self, tx_id), (first.target, first.source, amount)
         if value_date is None and force is False:  # a plain transfer, which older clusters take, too
@@ -181,7 +181,12 @@ class BankOperations(Client, Protocol):
         return done
 
     async def get_transfer_status(
-        self, tx_id: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self,
+        tx_id: TextLike,
+        *,
+        read: ReadMode | None = None,
+        at_least: IntLike | None = None,
+        timeout_s: float | None = None,
     ) -> Transfer | None:
         """Return the transfer or capture that is recorded under `tx_id`, or None if none is committed so far.
 
@@ -200,7 +205,7 @@ class BankOperations(Client, Protocol):
             return None
 
     async def transfer_many(
-        self, transfers: Iterable[TransferRequest], *, batch_size: int = BATCH_SIZE, timeout_s: float | None = None
+        self, transfers: Iterable[TransferRequest], *, batch_size: IntLike = BATCH_SIZE, timeout_s: float | None = None
     ) -> list[Transfer]:
         """Make many transfers, and return one result for each, in order. A failure is in its `Transfer.error`.
 
@@ -226,7 +231,7 @@ class BankOperations(Client, Protocol):
         references: object = None,
         reverses: object = None,
         currencies: object = None,
-        batch_size: int = BATCH_SIZE,
+        batch_size: IntLike = BATCH_SIZE,
         timeout_s: float | None = None,
     ) -> "TransferResults":
         """Make a transfer for each row of these columns, and return the outcomes as columns. A failure is not raised.
@@ -258,7 +263,7 @@ class BankOperations(Client, Protocol):
         return results.TransferResults([batch.transfers for batch in made], answers)
 
 
-async def _rest(client: Client, original: Transfer, tx_id: str | None, left_s: Callable[[], float]) -> int:
+async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:
     """Return the amount that reverses all that is left of a transfer (core/reversals.py). Raises IdConflict."""
     sent = None
     if tx_id is not None:

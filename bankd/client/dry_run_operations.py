@@ -7,6 +7,7 @@ from typing import Any, Protocol
 import attrs
 
 from bankd.client.core import calls, transactions
+from bankd.client.core.argument_types import IntLike
 from bankd.client.core.arguments import whole
 from bankd.client.core.call_errors import in_row
 from bankd.client.core.openings import AccountRequest as AccountRequest  # stored pickles find it here
@@ -51,7 +52,7 @@ class DryRunOperations(Client, Protocol):
         requests: Iterable[Request],
         *,
         read: ReadMode | None = None,
-        at_index: int | None = None,
+        at_index: IntLike | None = None,
         timeout_s: float | None = None,
     ) -> DryRunResult:
         """Return what these writes would answer, one after the other. Nothing is recorded, and no id is used up.

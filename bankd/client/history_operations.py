@@ -1,14 +1,15 @@
 """Define the methods that read the history, once for both clients (see operations.py)."""
 
 from collections.abc import Collection
-from datetime import date, datetime
+from datetime import date
 from math import inf
 from typing import Final, Protocol, TypedDict, Unpack, cast
 
 import attrs
 
 from bankd.client.core import calls
-from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds, text, whole
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import Driver
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
@@ -23,22 +24,22 @@ PAGE_TRANSFERS_MAX: Final = 1000
 class Conditions(TypedDict, total=False):
     """The keyword arguments that select and order the transfers of a history.
 
-    A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
+    A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means its start in UTC.
     """
 
-    since: "datetime | int | None"  # recorded at this time or later
-    until: "datetime | int | None"  # recorded before this time
+    since: TimeLike | None  # recorded at this time or later
+    until: TimeLike | None  # recorded before this time
     until_index: int  # recorded up to this log index
     statuses: Collection[TransferStatus]  # only transfers with one of these; if empty, all
     text: str  # a part of the memo or of the reference, in upper or lower case
-    reference: str  # exactly this reference
+    reference: TextLike  # exactly this reference
     caller: str  # sent by the caller of this name
     value_date_min: date | str | None  # with a value date on this day or later
     value_date_max: date | str | None  # with a value date on this day or earlier
     kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, transfers and captures
     newest_first: bool
     read: ReadMode | None
-    at_least: int | None
+    at_least: IntLike | None
 
 
 class HistoryOperations(Client, Protocol):
@@ -46,9 +47,9 @@ class HistoryOperations(Client, Protocol):
 
     async def list_transfers(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
-        limit: int = 100,
+        limit: IntLike = 100,
         page_token: str = "",
         timeout_s: float | None = None,
         **conditions: Unpack[Conditions],
@@ -58,7 +59,8 @@ class HistoryOperations(Client, Protocol):
         For the next page, pass this page's `next_page_token` and the same conditions. Later pages show nothing that was
         recorded after the first one was read. `iter_transfers` does this for you.
 
-        The conditions are keyword arguments. A time is a datetime with a time zone, or nanoseconds since 1970 UTC.
+        The conditions are keyword arguments. A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a
+        date, which means the start of that day in UTC.
 
         - `since` selects transfers recorded at this time or later, and `until` those recorded before this time.
         - `until_index` selects transfers recorded up to this log index.
@@ -82,17 +84,18 @@ class HistoryOperations(Client, Protocol):
 
     async def get_balance_at(
         self,
-        account: str,
+        account: TextLike,
         *,
-        time: "datetime | int | None" = None,
+        time: TimeLike | None = None,
         index: int | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
     ) -> Balance:
         """Return the balance that an account had right before `time`, or right after the log index `index`.
 
-        Give exactly one of the two. If the time is in the future by this machine's clock, the result is the present
-        balance, and is marked `provisional`. `held`, `incoming` and `available` are None, because they are not known.
+        Give exactly one of the two. A date means the start of that day in UTC. If the time is in the future by this
+        machine's clock, the result is the present balance, and is marked `provisional`. `held`, `incoming` and
+        `available` are None, because they are not known.
 
         The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
 
@@ -111,7 +114,7 @@ class HistoryOperations(Client, Protocol):
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
-        found = calls.past_balance(account, page, index, read_mode(read, None, LINEARIZABLE))
+        found = calls.past_balance(text("account", account), page, index, read_mode(read, None, LINEARIZABLE))
         # Only a transfer that took effect certainly has the currency of the account.
         known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
         if known is None:
@@ -120,10 +123,10 @@ class HistoryOperations(Client, Protocol):
 
     async def list_changes(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
         after: str | int | None = None,
-        limit: int = 100,
+        limit: IntLike = 100,
         wait_s: float = 0.0,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
@@ -148,7 +151,7 @@ class HistoryOperations(Client, Protocol):
 def begin_watch(
     client: Client,
     driver: Driver,
-    account: str | None,
+    account: TextLike | None,
     after: str | int | None,
     read: ReadMode | None,
     timeout_s: float | None,
@@ -159,10 +162,13 @@ def begin_watch(
     """Make the `Watch` for a call of either client's `watch` or `watch_pages`."""
     ends_at = driver.now() + (inf if duration_s is None else seconds("duration_s", duration_s))
     mode, limit_s = mode_of(client, read, None), client._options.limit_s(timeout_s)
+    account = None if account is None else text("account", account)
     return Watch(driver, after, account, mode, limit_s, ends_at, on_error, row_kinds(kinds))
 
 
-def history_call(account: str | None, limit: int, page_token: str, conditions: Conditions) -> Call[TransfersPage]:
+def history_call(
+    account: TextLike | None, limit: IntLike, page_token: str, conditions: Conditions
+) -> Call[TransfersPage]:
     """Return the call for one page of a history."""
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
         raise TypeError(f"list_transfers has no argument {min(unknown)!r}")
@@ -175,9 +181,9 @@ def history_call(account: str | None, limit: int, page_token: str, conditions: C
         statuses=tuple(conditions.get("statuses", ())),
         text=conditions.get("text", ""),
         newest_first=conditions.get("newest_first", False),
-        limit=limit,
+        limit=whole("limit", limit),
         kinds=row_kinds(conditions.get("kinds", ())),
-        reference=conditions.get("reference", ""),
+        reference=text("reference", conditions.get("reference", "")),
         caller=conditions.get("caller", ""),
         value_date_min=day("value_date_min", conditions.get("value_date_min")),
         value_date_max=day("value_date_max", conditions.get("value_date_max")),

@@ -6,6 +6,7 @@ from typing import Final, Protocol
 
 from bankd.client import legs
 from bankd.client.core import calls
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, read_mode
 from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold, HoldsPage, new_hold
@@ -24,19 +25,19 @@ class HoldOperations(Client, Protocol):
 
     async def hold(
         self: Client,
-        source: str,
-        target: str,
-        amount: int,
+        source: TextLike,
+        target: TextLike,
+        amount: IntLike,
         *,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         currency: str = "",
         expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
         up_to: bool = False,
         force: bool = False,
-        memo: str = "",
-        reference: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Hold:
         """Reserve `amount` minor units of the account `source` for `target`, and return the hold. Its id is `tx_id`.
@@ -70,16 +71,16 @@ class HoldOperations(Client, Protocol):
 
     async def capture(
         self: Client,
-        hold: Hold | str,
-        amount: int | None = None,
+        hold: Hold | TextLike,
+        amount: IntLike | None = None,
         *,
         final: bool = True,
         force: bool = False,
-        tx_id: str | None = None,
-        memo: str = "",
-        reference: str = "",
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transfer:
         """Move `amount` minor units of a hold to its target, or without one all that is held, and return the capture.
@@ -110,14 +111,14 @@ class HoldOperations(Client, Protocol):
 
     async def release(
         self: Client,
-        hold: Hold | str,
-        amount: int | None = None,
+        hold: Hold | TextLike,
+        amount: IntLike | None = None,
         *,
-        tx_id: str | None = None,
-        memo: str = "",
-        reference: str = "",
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transfer:
         """Give `amount` minor units of a hold back to its source, or without one all that is held.
@@ -134,7 +135,12 @@ class HoldOperations(Client, Protocol):
         return done
 
     async def get_hold(
-        self, hold_id: str, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self,
+        hold_id: TextLike,
+        *,
+        read: ReadMode | None = None,
+        at_least: IntLike | None = None,
+        timeout_s: float | None = None,
     ) -> Hold | None:
         """Return a hold with its `rows`, whether it is open, has ended or was refused, or None if no hold has this id.
 
@@ -147,12 +153,12 @@ class HoldOperations(Client, Protocol):
 
     async def list_holds(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
-        after: str = "",
-        limit: int = 100,
+        after: TextLike = "",
+        limit: IntLike = 100,
         read: ReadMode | None = None,
-        at_least: int | None = None,
+        at_least: IntLike | None = None,
         timeout_s: float | None = None,
     ) -> HoldsPage:
         """Return a page of at most `limit` holds (1 to 1,000) that have not ended, from or to one account or of all.
@@ -166,7 +172,7 @@ class HoldOperations(Client, Protocol):
         return await run(self, calls.list_holds(account, after, limit, mode_of(self, read, at_least)), timeout_s)
 
 
-async def _look_up(client: Client, hold_id: str, timeout_s: float | None) -> tuple[Hold, float]:
+async def _look_up(client: Client, hold_id: TextLike, timeout_s: float | None) -> tuple[Hold, float]:
     """Return a hold, and the seconds that are left. Its state is for the ledger to judge, since this may be a retry."""
     left_s = countdown(client, timeout_s)
     return await run(client, calls.get_hold(hold_id, LINEARIZABLE), left_s()), left_s()

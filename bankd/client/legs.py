@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
 from typing import Any
 
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import (
     EXPIRES_IN_DEFAULT,
     NEVER,
@@ -40,17 +41,17 @@ _TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # 
 
 
 def transfer(
-    source: str,
-    target: str,
-    amount: int,
+    source: TextLike,
+    target: TextLike,
+    amount: IntLike,
     *,
     currency: str = "",
     up_to: bool = False,
     sweep: bool = False,
     force: bool = False,
-    reverses: str = "",
-    memo: str = "",
-    reference: str = "",
+    reverses: TextLike = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that moves `amount` minor units from the account `source` to `target`.
@@ -80,16 +81,16 @@ def transfer(
 
 
 def hold(
-    source: str,
-    target: str,
-    amount: int,
+    source: TextLike,
+    target: TextLike,
+    amount: IntLike,
     *,
     currency: str = "",
     expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
     up_to: bool = False,
     force: bool = False,
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that reserves `amount` minor units of the account `source` for `target`.
@@ -117,16 +118,16 @@ def hold(
 
 
 def capture(
-    hold: Hold | str,
-    amount: int | None = None,
+    hold: Hold | TextLike,
+    amount: IntLike | None = None,
     *,
     final: bool = True,
     force: bool = False,
-    source: str = "",
-    target: str = "",
+    source: TextLike = "",
+    target: TextLike = "",
     currency: str = "",
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that moves `amount` minor units of a hold to its target. It cannot fail for funds or for a limit.
@@ -151,14 +152,14 @@ def capture(
 
 
 def release(
-    hold: Hold | str,
-    amount: int | None = None,
+    hold: Hold | TextLike,
+    amount: IntLike | None = None,
     *,
-    source: str = "",
-    target: str = "",
+    source: TextLike = "",
+    target: TextLike = "",
     currency: str = "",
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that gives `amount` minor units of a hold back to its source, or without one all that is still held.
@@ -169,17 +170,17 @@ def release(
 
 
 def open(
-    account: str,
+    account: TextLike,
     *,
     currency: str = "",
-    floor: int | None = None,
-    ceiling: int | None = None,
+    floor: IntLike | None = None,
+    ceiling: IntLike | None = None,
     state: AccountState | str | None = None,
-    labels: Mapping[str, str] | None = None,
+    labels: Mapping[str, TextLike] | None = None,
     velocity: Iterable[Limit] | None = None,
     exist_ok: bool = False,
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that opens an account with the balance 0.
@@ -201,15 +202,15 @@ def open(
 
 
 def update(
-    account: str,
+    account: TextLike,
     *,
-    floor: int | None = None,
-    ceiling: int | None = None,
+    floor: IntLike | None = None,
+    ceiling: IntLike | None = None,
     state: AccountState | str | None = None,
-    labels: Mapping[str, str | None] | None = None,
+    labels: Mapping[str, TextLike | None] | None = None,
     velocity: Iterable[Limit] | None = None,
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that changes the settings that it names. They are those of `open`.
@@ -231,14 +232,14 @@ def update(
 
 
 def check(
-    account: str,
+    account: TextLike,
     *,
-    balance_min: int | None = None,
-    balance_max: int | None = None,
-    available_min: int | None = None,
-    available_max: int | None = None,
-    memo: str = "",
-    reference: str = "",
+    balance_min: IntLike | None = None,
+    balance_max: IntLike | None = None,
+    available_min: IntLike | None = None,
+    available_max: IntLike | None = None,
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that refuses the transaction unless the account meets these conditions, after the legs before it.
@@ -259,10 +260,10 @@ def check(
 def currency(
     code: str,
     *,
-    exponent: int,
+    exponent: IntLike,
     default: bool = False,
-    memo: str = "",
-    reference: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
     """Return a leg that adds a currency. If the bank has exactly this one already, it succeeds and changes nothing.
@@ -277,7 +278,9 @@ def currency(
     return Leg(LegKind.CURRENCY, values=values | notes(memo, reference, value_date))
 
 
-def close_period(day: date | str, *, memo: str = "", reference: str = "", value_date: date | str | None = None) -> Leg:
+def close_period(
+    day: date | str, *, memo: TextLike = "", reference: TextLike = "", value_date: date | str | None = None
+) -> Leg:
     """Return a leg that closes all days up to `day`, or to the end of a month such as "2026-11".
 
     From then on no leg may have a value date on one of these days. This cannot be undone. If the day is closed already,
@@ -287,7 +290,13 @@ def close_period(day: date | str, *, memo: str = "", reference: str = "", value_
 
 
 def _of_hold(
-    kind: LegKind, hold: Hold | str, amount: int | None, source: str, target: str, currency: str, values: dict[str, Any]
+    kind: LegKind,
+    hold: Hold | TextLike,
+    amount: IntLike | None,
+    source: TextLike,
+    target: TextLike,
+    currency: str,
+    values: dict[str, Any],
 ) -> Leg:
     if isinstance(hold, Hold):
         own = (hold.source, hold.target, hold.currency)
@@ -308,18 +317,20 @@ def _of_hold(
     return Leg(kind, source, target, amount, values)  # type: ignore[arg-type]
 
 
-def _of_account(kind: LegKind, account: str, values: dict[str, Any]) -> Leg:
+def _of_account(kind: LegKind, account: TextLike, values: dict[str, Any]) -> Leg:
     return Leg(kind, AccountId(text("account", account)), values=values)
 
 
-def _settings(floor: int | None, ceiling: int | None, state: str | None, labels: str, limits: str) -> dict[str, Any]:
+def _settings(
+    floor: IntLike | None, ceiling: IntLike | None, state: str | None, labels: str, limits: str
+) -> dict[str, Any]:
     values = _bounds(floor=floor, ceiling=ceiling) | _named(account_labels=labels, velocity=limits)
     if state is not None:
         values["state"] = one_of("state", state, tuple(AccountState))
     return values
 
 
-def _bounds(**given: int | None) -> dict[str, Any]:
+def _bounds(**given: IntLike | None) -> dict[str, Any]:
     return {name: money(name, value) for name, value in given.items() if value is not None}
 
 

@@ -10,6 +10,7 @@ So `self` is either client, and a method may use only its `_driver` and `_option
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import Driver, T
@@ -29,11 +30,11 @@ class Client(Protocol):
     def _options(self) -> ClientOptions: ...
 
 
-def id_or_new(client: Client, given: str | None) -> str:
+def id_or_new(client: Client, given: TextLike | None) -> TextLike:
     return client._driver.make_id() if given is None else given
 
 
-def mode_of(client: Client, read: ReadMode | None, at_least: int | None) -> ReadMode:
+def mode_of(client: Client, read: ReadMode | None, at_least: IntLike | None) -> ReadMode:
     return read_mode(read, at_least, client._options.read)
 
 

@@ -16,6 +16,7 @@ from typing import Any
 import attrs
 
 from bankd.client.account_results import Account, AccountsPage, Balance
+from bankd.client.core.argument_types import takes_id, takes_int, takes_text
 from bankd.client.result_parts import (
     EXPONENT,
     NO_FIELDS,
@@ -237,13 +238,13 @@ class Change:
 class TransferRequest:
     """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry."""
 
-    source: str
-    target: str
-    amount: int
-    tx_id: str | None = None
+    source: str = attrs.field(converter=takes_text)
+    target: str = attrs.field(converter=takes_text)
+    amount: int = attrs.field(converter=takes_int)
+    tx_id: str | None = attrs.field(default=None, converter=takes_id)
     memo: str = ""  # at most 256 bytes of UTF-8 without control characters
-    reference: str = ""  # at most 128 bytes of UTF-8 without control characters
-    reverses: str = ""  # the id of the transfer that this one pays back; its target is `source`
+    reference: str = attrs.field(default="", converter=takes_text)  # the same, with at most 128 bytes
+    reverses: str = attrs.field(default="", converter=takes_text)  # the id of the transfer that this one pays back
     currency: str = ""  # the code of the currency that both accounts have; empty: the default currency
 
 

@@ -1,14 +1,15 @@
 """Make the statement of an account out of its history, once for both clients (see operations.py) and for bankctl."""
 
 from collections.abc import Callable
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from datetime import timezone as fixed_offset
 from typing import Final, Literal, Protocol, Unpack
 
 import attrs
 
 from bankd.client.core import calls
-from bankd.client.core.arguments import first_of_month, moment, one_of, read_mode, time_zone, whole
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.core.arguments import first_of_month, moment, one_of, read_mode, start_of_day, time_zone, whole
 from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, history_call
 from bankd.client.operations import Client, run, wall_ns
 from bankd.client.result_parts import currency_json, rfc3339, without_none
@@ -134,14 +135,14 @@ class StatementOperations(Client, Protocol):
 
     async def statement(
         self,
-        account: str,
+        account: TextLike,
         month: str | date | None = None,
         *,
-        since: date | datetime | int | None = None,
-        until: date | datetime | int | None = None,
+        since: TimeLike | None = None,
+        until: TimeLike | None = None,
         timezone: tzinfo | str = UTC,
         by: Literal["time", "value-date"] = "time",
-        at_index: int | None = None,
+        at_index: IntLike | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
     ) -> Statement:
@@ -174,7 +175,8 @@ class StatementOperations(Client, Protocol):
             raise ValueError('at_index works only with by="value-date" (by time, a period that is over never changes)')
         if not is_by_time and (time_ns := period.end_within_day()) is not None:
             raise ValueError(f"value dates are whole days, and {rfc3339(time_ns)} begins none in {period.zone}")
-        if at_index is not None and (at_index := whole("at_index", at_index)) < 1:
+        at_index = None if at_index is None else whole("at_index", at_index)
+        if at_index is not None and at_index < 1:
             raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
         mode = read_mode(read, None, LINEARIZABLE)
         found = await run(self, calls.get_account(account, mode), timeout_s)
@@ -221,8 +223,7 @@ def next_month(first: date) -> date:
 
 def _period(month: object, since: object, until: object, zone: tzinfo) -> Period:
     def to_ns(name: str, value: object) -> int:
-        is_day = isinstance(value, date) and not isinstance(value, datetime)
-        return moment(name, datetime.combine(value, time(), zone) if is_day else value)  # type: ignore[arg-type]
+        return moment(name, start_of_day(value, zone))
 
     if (month is None) is (since is None) or (month is not None and until is not None):
         raise ValueError('a statement needs one period: a month such as "2026-11", or since and perhaps until')

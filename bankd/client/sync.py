@@ -4,13 +4,13 @@ Most methods are defined in the modules `*_operations`.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from datetime import datetime
 from types import TracebackType
 from typing import Self, Unpack
 
 from bankd.client.account_operations import AccountOperations
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.base import blocking, run_blocking
 from bankd.client.drivers.sync_driver import SyncDriver
@@ -162,14 +162,14 @@ class SyncBankClient:
     def iter_accounts(
         self,
         *,
-        after: str = "",
+        after: TextLike = "",
         system: bool = False,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
         prefix: str = "",
-        labels: Mapping[str, str] | None = None,
-        at: "datetime | int | None" = None,
-        at_index: int | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
     ) -> Iterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
@@ -200,7 +200,7 @@ class SyncBankClient:
             after, index = page.next_after, page.index
 
     def iter_holds(
-        self, account: str | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
+        self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
     ) -> Iterator[Hold]:
         """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
 
@@ -216,7 +216,7 @@ class SyncBankClient:
                 return
 
     def iter_transfers(
-        self, account: str | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
+        self, account: TextLike | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
     ) -> Iterator[Transfer]:
         """Yield all recorded transfers that meet the conditions, of one account or of all.
 
@@ -234,7 +234,7 @@ class SyncBankClient:
 
     def watch(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
         after: str | int | None = None,
         read: ReadMode | None = None,
@@ -265,7 +265,7 @@ class SyncBankClient:
 
     def watch_pages(
         self,
-        account: str | None = None,
+        account: TextLike | None = None,
         *,
         after: str | int | None = None,
         read: ReadMode | None = None,

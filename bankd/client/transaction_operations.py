@@ -6,6 +6,7 @@ from typing import Protocol
 
 from bankd.client import legs as make_leg
 from bankd.client.core import calls, reversals, transactions
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import read_mode, text
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.options import BATCH_SIZE
@@ -22,11 +23,11 @@ class TransactionOperations(Client, Protocol):
         self: Client,
         legs: Iterable[Leg],
         *,
-        tx_id: str | None = None,
-        memo: str = "",
-        reference: str = "",
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
         """Make a transaction of 1 to 1,000 legs from `bankd.client.legs`, and return it as it was recorded.
@@ -53,11 +54,11 @@ class TransactionOperations(Client, Protocol):
         self: Client,
         legs: Iterable[Leg],
         *,
-        tx_id: str | None = None,
-        memo: str = "",
-        reference: str = "",
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
         value_date: date | str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
         """Make a transaction as `submit` does, but return a failure in `Transaction.error` instead of raising it.
@@ -69,7 +70,11 @@ class TransactionOperations(Client, Protocol):
         return await self._driver.run_row(row, self._options.limit_s(timeout_s))
 
     async def submit_many(
-        self, requests: Iterable[TransactionRequest], *, batch_size: int = BATCH_SIZE, timeout_s: float | None = None
+        self,
+        requests: Iterable[TransactionRequest],
+        *,
+        batch_size: IntLike = BATCH_SIZE,
+        timeout_s: float | None = None,
     ) -> list[Transaction]:
         """Make many transactions, and return one result for each, in order. A failure is in its `Transaction.error`.
 
@@ -86,10 +91,10 @@ class TransactionOperations(Client, Protocol):
 
     async def get_transaction(
         self: Client,
-        tx_id: str,
+        tx_id: TextLike,
         *,
         read: ReadMode | None = None,
-        at_least: int | None = None,
+        at_least: IntLike | None = None,
         timeout_s: float | None = None,
     ) -> Transaction | None:
         """Return the transaction that is recorded under `tx_id`, or None if none is committed so far.
@@ -106,11 +111,11 @@ class TransactionOperations(Client, Protocol):
 
     async def reverse_transaction(
         self: Client,
-        original: str,
+        original: TextLike,
         *,
-        tx_id: str | None = None,
-        memo: str = "",
-        reference: str = "",
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
         timeout_s: float | None = None,
         value_date: date | str | None = None,
         force: bool = False,
@@ -156,9 +161,9 @@ class TransactionOperations(Client, Protocol):
         self,
         code: str,
         *,
-        exponent: int,
+        exponent: IntLike,
         default: bool = False,
-        tx_id: str | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
         """Add a currency with `exponent` decimals, in a transaction of one `legs.currency`. Only an admin may.
@@ -173,7 +178,7 @@ class TransactionOperations(Client, Protocol):
         return await TransactionOperations.submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
 
     async def list_currencies(
-        self, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self, *, read: ReadMode | None = None, at_least: IntLike | None = None, timeout_s: float | None = None
     ) -> tuple[Currency, ...]:
         """Return all currencies: the default one, whose code may be empty, and then the others as they were added.
 
@@ -182,7 +187,7 @@ class TransactionOperations(Client, Protocol):
         return await run(self, calls.list_currencies(mode_of(self, read, at_least)), timeout_s)
 
     async def close_period(
-        self, day: date | str, *, tx_id: str | None = None, timeout_s: float | None = None
+        self, day: date | str, *, tx_id: TextLike | None = None, timeout_s: float | None = None
     ) -> Transaction:
         """Close all days up to `day`, or to the end of a month such as "2026-11". Only an admin may.
 
@@ -196,7 +201,7 @@ class TransactionOperations(Client, Protocol):
         return await TransactionOperations.submit(self, [make_leg.close_period(day)], tx_id=tx_id, timeout_s=timeout_s)
 
     async def list_closed_periods(
-        self, *, read: ReadMode | None = None, at_least: int | None = None, timeout_s: float | None = None
+        self, *, read: ReadMode | None = None, at_least: IntLike | None = None, timeout_s: float | None = None
     ) -> tuple[ClosedPeriod, ...]:
         """Return the closed periods, the oldest first. A value date must be after the `last_day` of the last one.
 

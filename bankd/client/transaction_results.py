@@ -6,6 +6,7 @@ from datetime import date, datetime
 
 import attrs
 
+from bankd.client.core.argument_types import TextLike, takes_id, takes_text
 from bankd.client.result_parts import (
     NO_FIELDS,
     OrNone,
@@ -33,11 +34,11 @@ class TransactionRequest:
     """
 
     legs: Sequence[Leg]
-    tx_id: str | None = None
+    tx_id: str | None = attrs.field(default=None, converter=takes_id)
     memo: str = ""
-    reference: str = ""
+    reference: str = attrs.field(default="", converter=takes_text)
     value_date: date | str | None = None
-    labels: Mapping[str, str] | None = None
+    labels: Mapping[str, TextLike] | None = None
 
 
 @json_result

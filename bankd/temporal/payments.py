@@ -20,6 +20,7 @@ from temporalio.service import RPCError
 from temporalio.worker import Worker
 
 from bankd.client import LINEARIZABLE, Transfer
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import money, seconds, text
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.temporal.clusters import Clusters, Payment
@@ -77,14 +78,14 @@ class Payments:
 
     async def pay(
         self,
-        source: str,
-        target: str,
-        amount: int,
+        source: TextLike,
+        target: TextLike,
+        amount: IntLike,
         *,
-        tx_id: str,
+        tx_id: TextLike,
         currency: str,
-        memo: str = "",
-        reference: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
         timeout_s: float = 30.0,
     ) -> Transfer:
         """Move `amount` minor units from the account `source` to `target`, whichever clusters they are in.
@@ -101,6 +102,7 @@ class Payments:
           BankError: another caller has captured or released its hold against the credit (reason "HOLD_CHANGED").
         """
         source, target, timeout_s = text("source", source), text("target", target), seconds("timeout_s", timeout_s)
+        memo, reference = text("memo", memo), text("reference", reference)
         names = self._clusters.cluster_of(source), self._clusters.cluster_of(target)
         payment = Payment(
             text("tx_id", tx_id), source, target, money("amount", amount), currency, *names, memo, reference

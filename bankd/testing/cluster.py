@@ -1,14 +1,14 @@
 """Start the nodes of one test, and keep their wall clock, which moves only when the test moves it."""
 
 import logging
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from typing import Final
 
 import attrs
 import trio
 
-from bankd.client.core.arguments import moment
+from bankd.client.core.arguments import moment, start_of_day
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.options import ClientOptions
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -31,7 +31,7 @@ class Cluster:
       TypeError, ValueError: `start` is not a time that the bank's clock can show.
     """
 
-    def __init__(self, *, nodes: int, start: datetime, seed: int) -> None:
+    def __init__(self, *, nodes: int, start: date, seed: int) -> None:
         self.now = checked_time("start", start)
         self.seed = seed  # of the clients' ids and pauses, and of the faults
         self.world = World(Settings(nodes=nodes, latency_s_max=0.0, disk=AT_ONCE))
@@ -98,7 +98,7 @@ class _Clock:
             raise TypeError(f"the clock advances by a timedelta, such as timedelta(days=3), not by {duration!r}")
         return self.now + duration
 
-    def _not_earlier(self, time: datetime) -> datetime:
+    def _not_earlier(self, time: date) -> datetime:
         if (time := checked_time("the time", time)) < self.now:
             raise ValueError(
                 f"the clock of a bank never goes back, and {time} is before {self.now} "
@@ -114,8 +114,11 @@ class SyncClock(_Clock):
         """Move the clock forward, and return when the holds that became due have expired."""
         self.set(self._after(duration))
 
-    def set(self, time: datetime) -> None:
-        """Do the same up to a time. Raises ValueError if that is before `now`, or has no time zone."""
+    def set(self, time: date) -> None:
+        """Do the same up to a time, or to the start of a date in UTC.
+
+        Raises ValueError if that is before `now`, or has no time zone.
+        """
         self._cluster.stepper.run(partial(self._cluster.move_clock, self._not_earlier(time)))
 
 
@@ -125,14 +128,14 @@ class Clock(_Clock):
     async def advance(self, duration: timedelta) -> None:
         await self.set(self._after(duration))
 
-    async def set(self, time: datetime) -> None:
+    async def set(self, time: date) -> None:
         await self._cluster.stepper.run_async(partial(self._cluster.move_clock, self._not_earlier(time)))
 
 
 def checked_time(name: str, time: object) -> datetime:
     """Return the time in UTC. Raises TypeError or ValueError if the bank's clock cannot show it."""
-    if not isinstance(time, datetime):
-        raise TypeError(f"{name} must be a datetime, such as datetime(2026, 11, 1, tzinfo=UTC), not {time!r}")
+    if not isinstance(time := start_of_day(time), datetime):
+        raise TypeError(f"{name} must be a date or a datetime, such as datetime(2026, 11, 1, tzinfo=UTC), not {time!r}")
     moment(name, time)  # It refuses a time without a zone.
     if time.year not in YEARS:
         raise ValueError(f"{name} must be in the years {YEARS[0]} to {YEARS[-1]}, not {time}")

@@ -6,13 +6,14 @@ bool or a float is not an amount: the first is a mistake, and the second may hav
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import UTC, date, datetime, timedelta, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from enum import Enum
 from itertools import islice
 from math import isnan
 from operator import index
 from typing import Any, Final, TypeVar
 
+from bankd.client.core.argument_types import IntLike
 from bankd.core.days import month_days
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_time
@@ -237,8 +238,14 @@ def seconds(name: str, value: object) -> float:
     return value
 
 
+def start_of_day(value: object, zone: tzinfo = UTC) -> object:
+    """Return the datetime at which a date begins in this zone. Any other value is returned as it is."""
+    is_day = isinstance(value, date) and not isinstance(value, datetime)
+    return datetime.combine(value, time(), zone) if is_day else value  # type: ignore[arg-type]
+
+
 def moment(name: str, value: object) -> int:
-    """Return a time as nanoseconds since 1970 UTC, or 0 for None.
+    """Return a time as nanoseconds since 1970 UTC, or 0 for None. A date means the start of that day in UTC.
 
     Nothing is recorded before 1971 or after 2554, so a datetime outside these years is replaced by the first or the
     last possible moment.
@@ -246,12 +253,12 @@ def moment(name: str, value: object) -> int:
     Raises:
       ValueError: a datetime has no time zone, or a number is out of range or looks like seconds, milliseconds or
         microseconds.
-      TypeError: the value is neither an integer nor a datetime.
+      TypeError: the value is neither an integer nor a date or a datetime.
     """
     if value is None:
         return 0
-    if not hasattr(value, "utcoffset"):
-        ns = whole(name, value, " of nanoseconds, or a datetime")
+    if not hasattr(value := start_of_day(value), "utcoffset"):
+        ns = whole(name, value, " of nanoseconds, a date or a datetime")
         if (refusal := validate_time(name, ns)) is not None:
             raise ValueError(refusal.message)
     elif (offset := value.utcoffset()) is None:
@@ -265,7 +272,7 @@ def moment(name: str, value: object) -> int:
     return ns
 
 
-def read_mode(read: ReadMode | None, at_least: int | None, default: ReadMode) -> ReadMode:
+def read_mode(read: ReadMode | None, at_least: IntLike | None, default: ReadMode) -> ReadMode:
     """Return the mode of a read. `at_least` wins over `read`, and `read` wins over `default`."""
     if at_least is not None:
         if (seen := whole("at_least", at_least)) < 0:

@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
 from bankd.client.core.pending import Call, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
@@ -64,7 +65,7 @@ _NOW: Final = Moment()
 _new_balance: Final = fast_maker(Balance)
 
 
-def create_account(account: str, initial_balance: int, request_id: str) -> Call[Account]:
+def create_account(account: TextLike, initial_balance: IntLike, request_id: TextLike) -> Call[Account]:
     account, request_id = text("account", account), text("request_id", request_id)
     initial_balance = money("initial_balance", initial_balance)
     command = CreateAccount(AccountId(account), initial_balance, TxId(request_id))
@@ -83,7 +84,7 @@ def create_account(account: str, initial_balance: int, request_id: str) -> Call[
     return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True, decode_again=decode_again)
 
 
-def get_account(account: str, mode: ReadMode) -> Call[Account]:
+def get_account(account: TextLike, mode: ReadMode) -> Call[Account]:
     account = text("account", account)
     _raise_if(validate_account_id(account, system_allowed=True))
 
@@ -94,7 +95,7 @@ def get_account(account: str, mode: ReadMode) -> Call[Account]:
     return Call(Method.GET_ACCOUNT, codec.encode_get_account(account, mode), decode)
 
 
-def get_balance(account: str, mode: ReadMode) -> Call[Balance]:
+def get_balance(account: TextLike, mode: ReadMode) -> Call[Balance]:
     if type(account) is str and 0 < len(account) <= SHORT_BYTES_MAX and account.isascii() and account.isprintable():
         if mode is LINEARIZABLE:  # nearly always
             return Call(Method.GET_BALANCE, encode_latest_balance(account), partial(_decode_balance, account, mode))
@@ -115,8 +116,8 @@ def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
 
 
 def list_accounts(
-    after: str,
-    limit: int,
+    after: TextLike,
+    limit: IntLike,
     system: bool,
     mode: ReadMode,
     at: Moment = _NOW,
@@ -239,14 +240,19 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
 
 
 def list_changes(
-    account: str | None, after: str | int | None, limit: int, wait_s: float, mode: ReadMode, kinds: Iterable[str] = ()
+    account: TextLike | None,
+    after: str | int | None,
+    limit: IntLike,
+    wait_s: float,
+    mode: ReadMode,
+    kinds: Iterable[str] = (),
 ) -> Call[ChangesPage]:
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     account = None if account is None else text("account", account)
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
     position = "" if after is None else text("after", after) if isinstance(after, str) else str(whole("after", after))
-    _raise_if(_judge_limit(whole("limit", limit), "changes"))
+    _raise_if(_judge_limit(limit := whole("limit", limit), "changes"))
     _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
 
     def decode(body: bytes) -> ChangesPage:
@@ -276,7 +282,7 @@ def _with_kinds(call_for: Callable[[tuple[LegKind, ...]], Call[T]], kinds: tuple
     return call._replace(features=needed, for_node=for_node)
 
 
-def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
+def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> Call[Transfer]:
     tx_id = text("tx_id", tx_id)
     _raise_if(validate_tx_id(tx_id))
 
@@ -287,7 +293,7 @@ def get_transfer_status(tx_id: str, mode: ReadMode) -> Call[Transfer]:
     return Call(Method.GET_TRANSFER_STATUS, codec.encode_get_transfer_status(tx_id, mode), decode)
 
 
-def get_transaction(tx_id: str, mode: ReadMode) -> Call[Transaction]:
+def get_transaction(tx_id: TextLike, mode: ReadMode) -> Call[Transaction]:
     tx_id = text("tx_id", tx_id)
     _raise_if(validate_tx_id(tx_id))
 
@@ -298,7 +304,7 @@ def get_transaction(tx_id: str, mode: ReadMode) -> Call[Transaction]:
     return Call(Method.GET_TRANSACTION, body, decode, features=Feature.TRANSACTIONS)
 
 
-def get_hold(hold_id: str, mode: ReadMode) -> Call[Hold]:
+def get_hold(hold_id: TextLike, mode: ReadMode) -> Call[Hold]:
     hold_id = text("the id of a hold", hold_id)
     if not hold_id:  # the words for a missing id of a transfer would ask for a `tx_id`
         raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
@@ -311,7 +317,7 @@ def get_hold(hold_id: str, mode: ReadMode) -> Call[Hold]:
     return Call(Method.GET_HOLD, codec.encode_get_hold(hold_id, mode), decode, features=Feature.HOLDS)
 
 
-def list_holds(account: str | None, after: str, limit: int, mode: ReadMode) -> Call[HoldsPage]:
+def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: ReadMode) -> Call[HoldsPage]:
     account = None if account is None else text("account", account)
     after, limit = text("after", after), whole("limit", limit)
     _raise_if(_judge_limit(limit, "holds") or validate_value(STORED["hold"], after))
@@ -324,7 +330,7 @@ def list_holds(account: str | None, after: str, limit: int, mode: ReadMode) -> C
     return Call(Method.LIST_HOLDS, codec.encode_list_holds(account, after, limit, mode), decode, features=Feature.HOLDS)
 
 
-def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: object) -> TransferRow:
+def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: TextLike, **given: object) -> TransferRow:
     """Return a transfer that may travel with others. `given` has its optional values, which may be empty.
 
     Only the types are checked here. The values are validated when the transfer is sent, all rows together.
@@ -341,7 +347,7 @@ def transfer_row(source: str, target: str, amount: int, tx_id: str, **given: obj
 
 
 def batches(
-    transfers: Iterable[TransferRequest], batch_size: int, make_ids: Callable[[int], list[str]]
+    transfers: Iterable[TransferRequest], batch_size: IntLike, make_ids: Callable[[int], list[str]]
 ) -> Iterable[TransferBatch]:
     """Cut transfers into validated batches. A sequence is validated at once, and an iterator batch by batch."""
     made = _batches(iter(transfers), check_batch_size(batch_size), make_ids)

@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from bankd.client.core import calls
+from bankd.client.core.argument_types import takes_id, takes_int, takes_text
 from bankd.client.core.batches import Pace
 from bankd.client.core.call_errors import in_row
 from bankd.client.core.pending import Call
@@ -26,9 +27,9 @@ PACE: Final = Pace(ahead_max=IN_FLIGHT_MAX, written_together=32, stops_at_failur
 class AccountRequest:
     """A call of `create_account` without a currency or settings, for `create_accounts` and `dry_run`."""
 
-    account: str
-    initial_balance: int = 0
-    request_id: str | None = None
+    account: str = attrs.field(converter=takes_text)
+    initial_balance: int = attrs.field(default=0, converter=takes_int)
+    request_id: str | None = attrs.field(default=None, converter=takes_id)
 
 
 @attrs.frozen

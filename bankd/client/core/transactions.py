@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, Self
 
 import attrs
 
+from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import notes, packed_labels, text, whole
 from bankd.client.core.batches import Row
 from bankd.client.core.call_errors import own_error
@@ -96,7 +97,7 @@ class TransactionBatch:
 
 
 def transaction_row(
-    legs: Iterable[Leg], tx_id: str, memo: str, reference: str, value_date: object, labels: object
+    legs: Iterable[Leg], tx_id: TextLike, memo: TextLike, reference: TextLike, value_date: object, labels: object
 ) -> TransactionRow:
     """Return a transaction that may travel with others. Raises TypeError or InvalidArgument."""
     values = NO_VALUES
@@ -121,7 +122,7 @@ def _legs(given: Iterable[Leg]) -> tuple[Leg, ...]:
 
 
 def batches(
-    requests: Iterable[TransactionRequest], batch_size: int, make_id: Callable[[], str]
+    requests: Iterable[TransactionRequest], batch_size: IntLike, make_id: Callable[[], str]
 ) -> Iterable[TransactionBatch]:
     """Cut transactions into batches of `batch_size` legs. A sequence is validated at once, an iterator as it goes."""
     batch_size = whole("batch_size", batch_size)

@@ -8,6 +8,7 @@ from typing import ClassVar, Final, Self
 
 import attrs
 
+from bankd.client.core.argument_types import IntLike
 from bankd.client.core.arguments import whole
 from bankd.client.core.batches import Row
 from bankd.client.core.call_errors import own_error
@@ -144,7 +145,7 @@ def columns_of(
     return SubmitTransfers(tx_ids, sources, targets, amounts, to_columns(optional))  # type: ignore[arg-type]
 
 
-def check_batch_size(batch_size: int) -> int:
+def check_batch_size(batch_size: IntLike) -> int:
     """Return the rows of a request as a plain int. Raises TypeError or ValueError."""
     batch_size = whole("batch_size", batch_size)
     if not 1 <= batch_size <= BATCH_TRANSFERS_MAX:

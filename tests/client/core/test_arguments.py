@@ -82,7 +82,7 @@ WRONG = [
     ("after must be", lambda bank: bank.list_accounts(after=17)),
     ("account must be", lambda bank: bank.list_transfers(17)),
     ("since has no time zone", lambda bank: bank.list_transfers(since=datetime(2026, 11, 1))),
-    ("until must be an int of nanoseconds, or a datetime, not str",
+    ("until must be an int of nanoseconds, a date or a datetime, not str",
      lambda bank: bank.list_transfers(until="2026-11-01")),
     ("until must be a time from 1970 on", lambda bank: bank.list_transfers(until=-1)),
     ("since is 1790000000, which as nanoseconds", lambda bank: bank.list_transfers(since=1_790_000_000)),

@@ -5,6 +5,7 @@ from typing import Final
 
 import attrs
 
+from bankd.client.core.argument_types import IntLike
 from bankd.client.core.batches import Pace
 from bankd.client.core.pending import Call
 from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, judge_batch
@@ -35,7 +36,7 @@ class ColumnBatch:
         return [error]
 
 
-def batches(columns: SubmitTransfers, batch_size: int, make_ids: Callable[[int], list[str]]) -> list[ColumnBatch]:
+def batches(columns: SubmitTransfers, batch_size: IntLike, make_ids: Callable[[int], list[str]]) -> list[ColumnBatch]:
     """Return the requests for all rows. If `columns` has no ids, they are made. Raises InvalidArgument."""
     batch_size, made = check_batch_size(batch_size), []
     for first in range(0, len(columns.amounts), batch_size):
