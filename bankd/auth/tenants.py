@@ -13,7 +13,8 @@ A refusal by these rules follows from the request and the rights alone (K17). On
 a row of others is then not found, exactly as one that does not exist.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import compress
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -46,6 +47,7 @@ from bankd.core.ledger.reads.within import (
     sees,
     sees_available,
     sees_limit,
+    sees_row,
 )
 from bankd.errors import Code, Refusal
 from bankd.status import NodeStatus
@@ -226,9 +228,9 @@ def _either(prefixes: tuple[str, ...]) -> str:
 def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Refusal:
     """Return what a caller with these read prefixes gets of the answer to a query that `narrow` has returned."""
     match answer:
-        case queries.TransferFound(record=row) if sees(within, row.source, row.target):
+        case queries.TransferFound(record=row) if sees_row(within, row):
             return queries.TransferFound(row_as_seen(within, row))
-        case queries.HoldFound(record=hold) if sees(within, hold.source, hold.target):
+        case queries.HoldFound(record=hold) if sees_row(within, answer.rows[0]):
             return queries.HoldFound(hold, tuple([row_as_seen(within, row) for row in answer.rows]))
         case queries.TransferFound() | queries.HoldFound():
             return queries.NotFound()
@@ -240,9 +242,9 @@ def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Ref
             is_status = isinstance(query, queries.GetTransfer)  # of a header, which only its legs can assign to anyone
             return queries.TransferFound(rows[0]) if is_status else queries.TransactionFound(rows)
         case queries.TransfersPage():
-            return attrs.evolve(answer, records=tuple([row_as_seen(within, row) for row in answer.records]))
+            return _page_as_seen(within, answer)
         case queries.ChangesPage():
-            return attrs.evolve(answer, changes=tuple([_change_as_seen(within, one) for one in answer.changes]))
+            return attrs.evolve(answer, changes=tuple(_changes_as_seen(within, answer.changes)))
         case queries.DryRunDone():
             assert isinstance(query, queries.DryRun), f"{query} asks for no dry run"
             pairs = zip(query.commands, answer.outcomes, strict=True)
@@ -274,16 +276,26 @@ def status_as_seen(status: NodeStatus) -> NodeStatus:
     return NodeStatus(digest=b"", **fields)
 
 
-def _change_as_seen(within: Within, change: queries.Change) -> queries.Change:
-    record = change.record
-    return attrs.evolve(change, record=row_as_seen(within, record)) if isinstance(record, TransferRecord) else change
+def _page_as_seen(within: Within, page: queries.TransfersPage) -> queries.TransfersPage:
+    is_seen = [sees_row(within, row) for row in page.records]
+    records = tuple([row_as_seen(within, row) for row in compress(page.records, is_seen)])
+    balances, rows = tuple(compress(page.balances, is_seen)), tuple(compress(page.rows, is_seen))
+    return attrs.evolve(page, records=records, balances=balances, rows=rows)
+
+
+def _changes_as_seen(within: Within, changes: Iterable[queries.Change]) -> Iterator[queries.Change]:
+    for change in changes:
+        if not isinstance(change.record, TransferRecord):
+            yield change
+        elif sees_row(within, change.record):
+            yield attrs.evolve(change, record=row_as_seen(within, change.record))
 
 
 def _detail_as_seen(within: Within, batch: SubmitTransfers, done: TransfersDone, row: int) -> RowDetail:
     detail, source, target = done.details[row], batch.sources[row], batch.targets[row]
     if done.outcomes[row] != ROW_ID_CONFLICT:
         return _without_figures(within, detail, detail.reason or done.outcomes[row], source, target)
-    is_own = _is_own_conflict(within, detail.differs, source)
+    is_own = _is_own_conflict(within, detail.differs, source, LegKind.TRANSFER)
     return detail if is_own else RowDetail(LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
 
 
@@ -292,13 +304,18 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
     if done.reason is not None:
         return _without_figures(within, done, done.reason, leg.source, leg.target)
     # With several legs, the place of the first difference would confirm a guess of the header's texts.
-    is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source)
+    is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source, leg.kind)
     return done if is_own else TransactionDone(None, LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
 
 
-def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str) -> bool:
-    """Whether the caller certainly sees the recorded row. Otherwise `differs` would confirm guesses of its fields."""
-    return "from" not in differs and (source.startswith(within) or "to" not in differs)
+def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind: LegKind) -> bool:
+    """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
+
+    A transfer or a hold from another's account may have `up_to`, which the caller does not see.
+    """
+    if source.startswith(within):
+        return "from" not in differs
+    return kind in (LegKind.CAPTURE, LegKind.RELEASE) and {"from", "to", "kind"}.isdisjoint(differs)
 
 
 def _without_figures(within: Within, done: Refused, reason: int, source: str, target: str) -> Refused:

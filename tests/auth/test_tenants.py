@@ -4,11 +4,12 @@ import attrs
 import pytest
 
 from bankd.auth import tenants
-from bankd.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow
+from bankd.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow, outcome_as_seen
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.ledger.queries import selected_prefixes
 from bankd.core.ledger.reads import history, holds
+from bankd.types import LegKind
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import hold, open_, pay, release, submit, transaction, update
 
@@ -89,3 +90,47 @@ def test_a_dry_run_knows_the_retry_of_an_own_transaction_and_carries_a_shared_ho
     assert first.outcomes[0].outcomes[0].repeated
     ending = SubmitTransactions([transaction("r", release("h", "b:1", "a:1"))])
     assert read(bank, queries.DryRun([ending], carried=first.kept)).outcomes[0].outcomes[0].amounts == (5,)
+
+
+@pytest.mark.parametrize(
+    ("state", "shown"),
+    [("no-debits", "open"), ("frozen", "no-credits"), ("no-credits", "no-credits"), ("closed", "closed")],
+)
+def test_a_dry_run_shows_of_another_state_only_what_a_payment_would(bank, state, shown):
+    submit(bank, "block", update("b:1", state=state))
+    paying = SubmitTransactions([transaction("t", pay("a:1", "b:1", 1))])
+    kept = read(bank, queries.DryRun([paying], keep=queries.Names({"b:1"}))).kept
+    assert kept.accounts["b:1"][2].state == shown
+
+
+@pytest.mark.parametrize("make_leg", [pay, hold])
+def test_up_to_that_found_nothing_shows_only_to_its_payer(bank, make_leg):
+    submit(bank, "more", open_("a:empty"), open_("b:empty"))
+    submit(bank, "theirs", make_leg("b:empty", "a:1", 5, up_to=True))
+    submit(bank, "both", make_leg("b:empty", "a:1", 5, up_to=True), pay("b:1", "a:1", 7))
+    submit(bank, "own", make_leg("a:empty", "a:1", 5, up_to=True))
+    for query in (queries.GetTransfer("theirs"), queries.GetTransaction("theirs"), queries.GetHold("theirs")):
+        assert read(bank, query) == queries.NotFound()
+    assert [row.tx_id for row in read(bank, queries.GetTransaction("both")).rows] == ["both", "both#2"]
+    kinds = (LegKind.TRANSFER, LegKind.EMPTY, LegKind.HOLD)
+    page = read(bank, queries.ListTransfers("a:1", kinds=kinds))
+    assert ([row.tx_id for row in page.records], page.balances) == (["both#2", "own"], (7, 7))
+    changes = read(bank, queries.ListChanges(queries.ChangePosition(0, 0), "a:1", kinds=kinds)).changes
+    assert [change.record.tx_id for change in changes[1:]] == ["both#2", "own"]
+    back = SubmitTransactions([transaction("back", pay("a:1", "b:empty", 1, reverses="theirs"))])
+    assert not read(bank, queries.DryRun([back], keep=queries.Names(rows={"theirs"}))).kept.rows
+
+
+def test_an_id_conflict_does_not_show_that_another_payment_had_up_to(bank):
+    submit(bank, "swept", pay("b:1", "a:1", 5, up_to=True))
+    submit(bank, "h", hold("b:1", "a:1", 5))
+    submit(bank, "end", release("h", "b:1", "a:1", 1))
+
+    def differs(tx_id, leg):
+        command = SubmitTransactions([transaction(tx_id, leg)])
+        return outcome_as_seen(WITHIN, command, *bank.apply(command)).outcomes[0].differs
+
+    assert (
+        differs("swept", release("h", "b:1", "a:1", 5)) == differs("swept", pay("b:1", "a:1", 5)) == ("client_tx_id",)
+    )
+    assert differs("end", release("h", "b:1", "a:1", 2)) == ("amount",)

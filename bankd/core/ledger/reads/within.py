@@ -1,7 +1,8 @@
 """Show the ledger to a reader that sees only the accounts *within* some prefixes (K49).
 
 A row belongs to both of its accounts, so such a reader sees each row that names one of its own. It does not see the
-figures that the row has recorded of the other account. `bankd/auth/tenants.py` applies this to calls and answers.
+figures that the row has recorded of the other account, nor a payment of that account that found nothing to pay.
+`bankd/auth/tenants.py` applies this to calls and answers.
 """
 
 from collections import Counter
@@ -10,12 +11,29 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, TransferRecord, exceeded_limit
+from bankd.core.ledger.commands import (
+    SubmitTransactions,
+    SubmitTransfers,
+    TransferRecord,
+    effective_amount,
+    exceeded_limit,
+)
 from bankd.core.ledger.excerpt import Excerpt, RecordedRow, Write
 from bankd.core.ledger.state.blocks import RequestAnswer
-from bankd.core.ledger.state.settings import make_bounds
+from bankd.core.ledger.state.settings import ALLOW_CREDITS, make_bounds
 from bankd.core.velocity import LimitUse
-from bankd.types import BALANCE_MAX, NO_CEILING, NO_FLOOR, AccountId, LegKind, LogIndex, Reason, TimeNs, TxId
+from bankd.types import (
+    BALANCE_MAX,
+    NO_CEILING,
+    NO_FLOOR,
+    AccountId,
+    AccountState,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TxId,
+)
 
 Within = tuple[str, ...]  # None of them is empty or begins with "@".
 
@@ -33,8 +51,20 @@ _ABOUT_BOTH: Final = (Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED)  # The figu
 
 
 def sees(within: Within, source: str, target: str) -> bool:
-    """Whether the reader sees a row or a hold with these accounts."""
+    """Whether one of these accounts is the reader's."""
     return source.startswith(within) or target.startswith(within)
+
+
+def sees_row(within: Within, record: TransferRecord) -> bool:
+    """Whether the reader sees a row. A transfer or hold whose `up_to` found nothing says that its source is empty."""
+    if record.source.startswith(within):
+        return True
+    is_empty = (
+        "up_to" in record.optional
+        and record.reason is Reason.OK
+        and not effective_amount(record.amount, record.optional)
+    )
+    return record.target.startswith(within) and not is_empty
 
 
 def sees_available(within: Within, reason: int | None, source: str, target: str) -> bool:
@@ -70,7 +100,7 @@ def row_as_seen(within: Within, record: TransferRecord) -> TransferRecord:
 
 def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[TransferRecord, ...]:
     """Return what the reader sees of the rows of one transaction: its own legs, and then also the header."""
-    legs = [row_as_seen(within, row) for row in rows if sees(within, row.source, row.target)]
+    legs = [row_as_seen(within, row) for row in rows if sees_row(within, row)]
     if not legs or len(rows) == 1:
         return tuple(legs)
     header = row_as_seen(within, rows[0])
@@ -98,7 +128,7 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
 
 
 def hide_accounts(within: Within, excerpt: Excerpt) -> None:
-    """Leave the other accounts in such an excerpt only their currency, their state, and the holds that it has.
+    """Leave the other accounts in such an excerpt only their currency, whether they can be paid, and its holds.
 
     To filter the outcomes would not do. A dry run is free, leaves no trace, and may carry any balance for the reader's
     own accounts. So it could find another account's balance by trying which amounts pass that account's bounds.
@@ -110,7 +140,15 @@ def hide_accounts(within: Within, excerpt: Excerpt) -> None:
     for account, (_, code, bounds, *_) in excerpt.accounts.items():
         if not account.startswith(within):
             reserved = min(held[account], BALANCE_MAX), min(incoming[account], BALANCE_MAX)
-            excerpt.accounts[account] = (0, code, make_bounds(NO_FLOOR, NO_CEILING, bounds.state), "", *reserved, ())
+            unbounded = make_bounds(NO_FLOOR, NO_CEILING, _state_for_payers(bounds.state))
+            excerpt.accounts[account] = (0, code, unbounded, "", *reserved, ())
+
+
+def _state_for_payers(state: AccountState) -> AccountState:
+    """Return a state without its block of debits, which no payment to the account would show."""
+    if state is AccountState.CLOSED:
+        return state
+    return AccountState.OPEN if state in ALLOW_CREDITS else AccountState.NO_CREDITS
 
 
 def _used_ids(commands: Iterable[Write]) -> set[TxId]:
@@ -127,9 +165,9 @@ def _used_ids(commands: Iterable[Write]) -> set[TxId]:
 def _sees_whole(within: Within, record: TransferRecord, rows: Mapping[TxId, RecordedRow]) -> bool:
     """Whether the reader sees a row. A header counts only if all its legs are among these rows, and it sees them."""
     if record.kind is not LegKind.TRANSACTION:
-        return sees(within, record.source, record.target)
+        return sees_row(within, record)
     legs = (rows.get(TxId(f"{record.tx_id}#{leg}")) for leg in range(1, record.optional["legs"] + 1))
-    return all(leg is not None and sees(within, leg.record.source, leg.record.target) for leg in legs)
+    return all(leg is not None and sees_row(within, leg.record) for leg in legs)
 
 
 def _taken(tx_id: TxId) -> RecordedRow:
