@@ -48,8 +48,9 @@ class SyncBankClient:
     - `OutcomeUnknown`, only for writes: the write was sent, but no answer came. Ask `get_transfer_status` or
       `get_transaction`, or send it again with the same id.
 
-    Threads may share a client, and their calls then wait for each other. Forked processes may share it, too (gunicorn
-    --preload, celery, multiprocessing), and each gets its own connection.
+    Threads may share a client. Their calls run side by side, each on a connection of its own. A client opens at most 16
+    of these, and further calls wait for their turn. Forked processes may share a client, too (gunicorn --preload,
+    celery, multiprocessing), and each makes its own connections.
 
     Args:
       endpoints: one host:port, or several, separated by commas or in a sequence. Any node will do, because the client
@@ -59,7 +60,8 @@ class SyncBankClient:
         a `timeout_s` of its own.
       retry: how often a call is tried, and how long the client waits between the tries.
       read: the default read mode, which says how fresh an answer must be.
-      max_in_flight: how many requests may wait for their answers at the same time.
+      max_in_flight: how many requests may wait for their answers on a connection. A value below 16 also limits the
+        connections, so with 1 the calls of threads take turns.
       ca: a PEM file with the CA of the cluster. With it the client speaks TLS.
       certificate: a PEM file with the certificate that says who the client is.
       key: a PEM file with the private key of that certificate.

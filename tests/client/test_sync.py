@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-import threading
 
 import pytest
 
@@ -40,20 +39,6 @@ def test_interrupted_call_leaves_a_client_that_works(server, client, monkeypatch
             client.transfer("a", "b", 1)
     assert client.get_balance("a").balance in (999, 1000)
     assert server.connections == 2
-
-
-def test_threads_take_turns(server, client):
-    def pay():
-        for _ in range(20):
-            client.transfer("a", "b", 1)
-
-    threads = [threading.Thread(target=pay) for _ in range(5)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert client.get_balance("b").balance == 100
-    assert server.connections == 1
 
 
 def test_signal_handler_may_pay_while_its_thread_makes_ids(server, monkeypatch):

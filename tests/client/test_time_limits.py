@@ -127,7 +127,7 @@ def test_time_that_rows_take_to_be_drawn_is_not_that_of_their_requests(server, m
 def test_call_ends_in_time_while_another_thread_is_in_one(server):
     release = threading.Event()
     server.script(Hold(release))
-    with SyncBankClient(server.address) as client:
+    with SyncBankClient(server.address, max_in_flight=1) as client:
         slow = threading.Thread(target=client.get_balance, args=("a",))
         slow.start()
         while not server.requests:

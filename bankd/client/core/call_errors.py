@@ -106,10 +106,11 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     return DeadlineExceeded(Refusal(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, retryable=True))
 
 
-def lock_timeout() -> DeadlineExceeded:
-    """Return the error of a thread whose time ran out while another thread was using the client."""
+def lock_timeout(connections: int) -> DeadlineExceeded:
+    """Return the error of a thread whose time ran out while other threads were using all connections of the client."""
     message = (
-        "another thread's call on this client took all the time; nothing was sent (give each thread its own client)"
+        f"another thread was using each connection of this client, which has {connections}, until the time ran out; "
+        "nothing was sent (raise timeout_s, or use more clients)"
     )
     return DeadlineExceeded(Refusal(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, retryable=True))
 

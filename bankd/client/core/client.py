@@ -42,7 +42,7 @@ from bankd.client.core.call_errors import (
 )
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
-from bankd.client.core.connector import Action, Connector
+from bankd.client.core.connector import Action, Connector, KnownCluster
 from bankd.client.core.pending import AnyPending, Call, Pending, Request
 from bankd.client.options import ClientOptions
 from bankd.client.retry import Backoff
@@ -64,17 +64,20 @@ CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped wait
 class ClientCore:
     """The calls and connections of one client.
 
-    Times are seconds of any clock that never steps back. `random_bytes(n)` returns n unpredictable bytes.
+    Times are seconds of any clock that never steps back. `random_bytes(n)` returns n unpredictable bytes. A client with
+    several cores gives all of them the same `known`.
     """
 
-    def __init__(self, options: ClientOptions, *, random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(
+        self, options: ClientOptions, *, random_bytes: Callable[[int], bytes], known: KnownCluster | None = None
+    ) -> None:
         self.finished: list[AnyPending] = []
         self.wake_at = inf
         self._flight_max = options.max_in_flight
         self._in_flight = 0
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
-        self._connector = Connector(options, self._backoff, traced=self._spans is not None)
+        self._connector = Connector(options, self._backoff, known, traced=self._spans is not None)
         self._coalescer = Coalescer()
         self._queue: list[Request] = []
         self._backlog: deque[Request | AnyRow] = deque()

@@ -23,7 +23,7 @@ Limits: a client that is started again, or made for one call, does not remember 
 """
 
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -34,10 +34,10 @@ from bankd.client.core.endpoints import Endpoints
 from bankd.client.core.pending import Request
 from bankd.client.options import ClientOptions
 from bankd.client.retry import Backoff
-from bankd.errors import Code, Refusal
-from bankd.types import ClusterId
+from bankd.errors import Code, HandshakeRefused, Refusal
+from bankd.types import ClusterId, LogIndex
 from bankd.wire.frames import Frame
-from bankd.wire.hello import Hello, PeerRole
+from bankd.wire.hello import Hello, PeerRole, check_hello
 
 LEADER_SOUGHT_EVERY_S: Final = 5.0
 
@@ -59,10 +59,49 @@ class CloseConnection:
 Action = OpenConnection | CloseConnection
 
 
+class Members(NamedTuple):
+    addresses: tuple[str, ...]
+    configuration_index: LogIndex
+
+
+class KnownCluster:
+    """Which cluster a client speaks to, and where its members are. Connectors in several threads may share this."""
+
+    def __init__(self, options: ClientOptions) -> None:
+        self.hello = Hello(
+            PeerRole.CLIENT,
+            cluster=options.cluster or "",
+            cluster_id=options.cluster_id,
+            software=f"bank-cluster {__version__}",
+            credentials=options.token.encode(),
+        )
+        self.members = Members((), LogIndex(0))
+        self._first_answers: list[Hello] = []  # Several may come at once. `append` is atomic, so it picks the first.
+
+    @property
+    def cluster_id(self) -> ClusterId:
+        return self.hello.cluster_id
+
+    def stay_with(self, theirs: Hello) -> None:
+        """Accept only the cluster of this node from now on. Raises HandshakeRefused if another one answered first."""
+        if theirs.cluster_id and not self.cluster_id:
+            self._first_answers.append(theirs)
+            first = self._first_answers[0]
+            self.hello = attrs.evolve(self.hello, cluster=first.cluster, cluster_id=first.cluster_id)
+        if (refusal := check_hello(self.hello, theirs)) is not None:
+            raise HandshakeRefused(refusal)
+
+    def learn_members(self, theirs: Hello) -> None:
+        if theirs.endpoints and theirs.configuration_index >= self.members.configuration_index:
+            self.members = Members(tuple(one.address for one in theirs.endpoints), theirs.configuration_index)
+
+
 class Connector:
     """The connections of one client."""
 
-    def __init__(self, options: ClientOptions, backoff: Backoff, *, traced: bool = False) -> None:
+    def __init__(
+        self, options: ClientOptions, backoff: Backoff, known: KnownCluster | None = None, *, traced: bool = False
+    ) -> None:
         self.actions: list[Action] = []
         self.connections: list[Connection] = []  # all that are not closed
         self.current: Connection | None = None
@@ -73,13 +112,7 @@ class Connector:
         self._follow_leader = options.follow_leader
         self._credentials = options.credentials
         self._backoff = backoff
-        self._hello = Hello(
-            PeerRole.CLIENT,
-            cluster=options.cluster or "",
-            cluster_id=options.cluster_id,
-            software=f"bank-cluster {__version__}",
-            credentials=options.token.encode(),
-        )
+        self._known = known or KnownCluster(options)
         self._traced = traced
         self._opening: Connection | None = None
         self._failed_rounds = 0  # in a row
@@ -92,19 +125,20 @@ class Connector:
     @property
     def cluster_id(self) -> ClusterId:
         """The id of the cluster whose node answered first, or 0 until one has."""
-        return self._hello.cluster_id
+        return self._known.cluster_id
 
     def ensure_connection(self, now: float) -> bool:
         """Open a connection, unless one is open or opening, or a backoff runs. Return False if waiting cannot help."""
         if self.current or self._opening or now < self.retry_at:
             return True
+        self._endpoints.learn(*self._known.members)  # Another thread may have heard of them.
         address = self._endpoints.choose()
         while address is not None and not self._may_know_token(address):
             self._endpoints.failed(address)
             address = self._endpoints.choose()
         if address is None:
             return any(connection.is_late for connection in self.connections) or self._round_failed(now)
-        tls = None if self._credentials is None else self._credentials.dial(self._hello.cluster)
+        tls = None if self._credentials is None else self._credentials.dial(self._known.hello.cluster)
         self._opening = Connection(address, now, tls, traced=self._traced)
         self.connections.append(self._opening)
         self.actions.append(OpenConnection(self._opening))
@@ -112,11 +146,11 @@ class Connector:
         return True
 
     def _may_know_token(self, address: str) -> bool:
-        return not self._hello.credentials or self._credentials is not None or is_loopback(address)
+        return not self._known.hello.credentials or self._credentials is not None or is_loopback(address)
 
     def connected(self, connection: Connection) -> None:
         if connection.state is not ConnectionState.CLOSED:
-            connection.send_hello(self._hello)
+            connection.send_hello(self._known.hello)
 
     def hello_received(self, connection: Connection, frame: Frame, now: float) -> None:
         """Make the connection the current one, or leave it for the leader that the Hello names.
@@ -125,9 +159,8 @@ class Connector:
           HandshakeRefused: the node refuses this client, or the client refuses the node.
           ProtocolError: the frame is not a Hello.
         """
-        theirs = connection.accept_hello(frame, self._hello)
-        if not self.cluster_id:
-            self._hello = attrs.evolve(self._hello, cluster=theirs.cluster, cluster_id=theirs.cluster_id)
+        theirs = connection.accept_hello(frame, self._known.hello)
+        self._known.stay_with(theirs)
         connection.is_late = False
         for other in [other for other in self.connections if other.state is ConnectionState.OPENING]:
             self.close(other)
@@ -156,7 +189,8 @@ class Connector:
     def update_members(self, theirs: Hello) -> None:
         """Learn the members from a Hello. A node sends another Hello when they change."""
         if self._follow_leader:
-            self._endpoints.learn([endpoint.address for endpoint in theirs.endpoints], theirs.configuration_index)
+            self._known.learn_members(theirs)
+            self._endpoints.learn(*self._known.members)
 
     def answered(self) -> None:
         """Record that a node has answered a call. This is needed only while `is_proven` is false."""

@@ -1,10 +1,10 @@
-"""Own the sockets of a blocking client in one process, and connect them to its core.
+"""Own the sockets for one call of a blocking client at a time, and connect them to a core.
 
 Only the wait for the poller blocks, and it ends when the core's next timer is due. So the timeout of a call also covers
 looking up a name and trying several addresses. If an address does not answer, its connection is given up, and the next
 try begins with the following address.
 
-The caller holds `lock`, so only one thread is here at a time.
+The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (pool.py).
 """
 
 import threading  # Its names are looked up late, because eventlet may replace them after this import.
@@ -18,10 +18,10 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from bankd.client.core.call_errors import describe, lock_timeout, outcome_unknown
+from bankd.client.core.call_errors import describe, outcome_unknown
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
-from bankd.client.core.connector import OpenConnection
+from bankd.client.core.connector import KnownCluster, OpenConnection
 from bankd.client.core.pending import Call, Pending
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
@@ -51,14 +51,11 @@ class _LoneCall:
 
 
 class Sockets:
-    """The sockets of one client. None is opened before the first call, so until then a fork copies none."""
+    """A core and its sockets. None is opened before the first call, so until then a fork copies none."""
 
-    def __init__(self, options: ClientOptions) -> None:
-        self.core = ClientCore(options, random_bytes=urandom)
+    def __init__(self, options: ClientOptions, known: KnownCluster | None = None) -> None:
+        self.core = ClientCore(options, random_bytes=urandom, known=known)
         self.lock = threading.RLock()  # reentrant, because the iterator given to transfer_many may make calls
-        # Ids have their own lock, so that making one never waits for another thread's call. It is reentrant because a
-        # signal handler that makes a transfer may interrupt its holder.
-        self.ids_lock = threading.RLock()
         self._options = options
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
@@ -66,15 +63,6 @@ class Sockets:
         self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
         self._lone: _LoneCall | None = None  # while it waits for its answer
-
-    def reopened(self) -> "Sockets":
-        """Return new sockets for the same client. They accept only the cluster that these have spoken to."""
-        return Sockets(attrs.evolve(self._options, cluster_id=self.core.cluster_id))
-
-    def acquire(self, timeout_s: float) -> None:
-        """Wait until no other thread is in a call. The caller must release `lock`. Raises DeadlineExceeded."""
-        if not self.lock.acquire(timeout=max(min(timeout_s, threading.TIMEOUT_MAX), 0.0)):
-            raise lock_timeout()
 
     def close(self) -> None:
         """End every call and connection."""

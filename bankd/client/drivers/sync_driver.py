@@ -20,7 +20,7 @@ from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import run_blocking
-from bankd.client.drivers.sockets import Sockets
+from bankd.client.drivers.pool import Pool, Turn
 from bankd.client.options import ONE_TRY, ClientOptions
 from bankd.client.retry import RetryPolicy
 from bankd.errors import BankError, DeadlineExceeded
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class SyncDriver:
-    """The driver serves one thread at a time. Other threads wait for it, at most until their own timeout.
+    """The calls of threads run side by side, each on a connection of the pool.
 
     A forked child makes its own sockets and locks at its first call. Those of the parent may be in use by threads that
     the child does not have.
@@ -40,7 +40,7 @@ class SyncDriver:
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
         self._ids = IdSource(urandom, time.time_ns, options.id_prefix)
-        self._sockets = {getpid(): Sockets(options)}  # by process id; a child drops its parent's at its first call
+        self._pools = {getpid(): Pool(options)}  # by process id; a child drops its parent's at its first call
 
     async def __aenter__(self) -> Self:
         self.open()
@@ -63,19 +63,17 @@ class SyncDriver:
     def open(self) -> None:
         """Make the driver usable again after `close`."""
         ours = self._ours()
-        if ours.core.closed:
-            self._sockets[getpid()] = ours.reopened()
+        if ours.is_closed:
+            self._pools[getpid()] = ours.reopened()
 
     def close(self) -> None:
-        ours = self._ours()
-        with ours.lock:
-            ours.close()
+        self._ours().close()
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "SyncDriver":
-        return SyncDriver(self._options.pinned_to(address, self._ours().core.cluster_id, retry))
+        return SyncDriver(self._options.pinned_to(address, self._ours().known.cluster_id, retry))
 
     def another(self) -> "SyncDriver":
-        return SyncDriver(attrs.evolve(self._options, cluster_id=self._ours().core.cluster_id))
+        return SyncDriver(attrs.evolve(self._options, cluster_id=self._ours().known.cluster_id))
 
     def make_id(self) -> str:
         with self._ours().ids_lock:
@@ -86,7 +84,7 @@ class SyncDriver:
             return self._ids.make_many(count)
 
     def known_addresses(self) -> tuple[str, ...]:
-        return self._ours().core.known_addresses
+        return self._ours().known_addresses
 
     def now(self) -> float:
         return time.monotonic()
@@ -95,16 +93,17 @@ class SyncDriver:
         time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
 
     async def run(self, call: Call[T], timeout_s: float) -> T:
-        ours = self._ours()
+        pool, turn = self._ours(), Turn()
         give_up_at = time.monotonic() + timeout_s
         try:
-            ours.acquire(timeout_s)
-            return await ours.run(call, give_up_at)
+            pool.acquire(turn, give_up_at)
+            return await turn.sockets.run(call, give_up_at)
         finally:  # this is not a function of its own, because an interrupt could come when that is entered
             try:
-                ours.lock.release()
-            except RuntimeError:
-                pass  # it was not acquired
+                turn.sockets.lock.release()
+            except (AttributeError, RuntimeError):
+                pass  # none was tried, or it was not acquired
+            pool.wake_next()
 
     async def run_row(self, row: Row[T], timeout_s: float) -> T:
         call = row.lone_call()
@@ -121,43 +120,45 @@ class SyncDriver:
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
-        ours = self._ours()
+        pool, turn = self._ours(), Turn()
         give_up_at = time.monotonic() + timeout_s
         try:
             try:
-                ours.acquire(timeout_s)
+                pool.acquire(turn, give_up_at)
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
-            return await send_batches(ours, batches, chain([give_up_at - time.monotonic()], repeat(timeout_s)), pace)
+            timeouts_s = chain([give_up_at - time.monotonic()], repeat(timeout_s))
+            return await send_batches(turn.sockets, batches, timeouts_s, pace)
         finally:  # as in `run`
             try:
-                ours.lock.release()
-            except RuntimeError:
+                turn.sockets.lock.release()
+            except (AttributeError, RuntimeError):
                 pass
+            pool.wake_next()
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         return in_threads(lambda function: run_blocking(function()), functions)
 
-    def _ours(self) -> Sockets:
-        """Return the sockets of this process."""
-        return self._sockets.get(getpid()) or self._begin_in_child()
+    def _ours(self) -> Pool:
+        """Return the pool of this process."""
+        return self._pools.get(getpid()) or self._begin_in_child()
 
-    def _begin_in_child(self) -> Sockets:
-        """Replace the parent's sockets with new ones, at the first call after a fork.
+    def _begin_in_child(self) -> Pool:
+        """Replace the parent's pool with a new one, at the first call after a fork.
 
         Several threads of the child may get here at once, and a lock that the fork copied may be held forever. So the
         atomic operations of the dictionary decide which thread wins.
         """
         process = getpid()
-        for parent, theirs in list(self._sockets.items()):
+        for parent, theirs in list(self._pools.items()):
             if parent != process:
                 reopened = theirs.reopened()
-                if theirs.core.closed:
+                if theirs.is_closed:
                     reopened.close()
-                self._sockets.setdefault(process, reopened)
-                if self._sockets.pop(parent, None) is not None:
+                self._pools.setdefault(process, reopened)
+                if self._pools.pop(parent, None) is not None:
                     theirs.close_inherited()
-        return self._sockets[process]
+        return self._pools[process]
 
 
 def in_threads(function: Callable[[S], T], items: Sequence[S]) -> list[T]:

@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from bankd.client import SyncBankClient
 from bankd.client.core.ids import IdSource
 from bankd.errors import InsufficientFunds, Unavailable
 from tests.client.fake_server import Hold
@@ -74,7 +75,8 @@ def test_client_that_was_closed_before_a_fork_is_closed_in_the_child(client):
         in_child(lambda: client.get_balance("a"))
 
 
-def test_threads_of_a_child_share_the_connection_that_it_opens(server, client):
+def test_threads_of_a_child_share_the_connection_that_it_opens(server):
+    client = SyncBankClient(server.address, max_in_flight=1)
     client.get_balance("a")
 
     def ask_at_once():
@@ -90,7 +92,8 @@ def test_threads_of_a_child_share_the_connection_that_it_opens(server, client):
         for thread in threads:
             thread.join()
 
-    in_child(ask_at_once)
+    with client:
+        in_child(ask_at_once)
     assert (server.connections, len(server.requests)) == (2, 9)
 
 

@@ -1,0 +1,116 @@
+"""Give each thread that is in a call of a blocking client a connection of its own.
+
+A thread takes the first `Sockets` that are free, so a lone caller always gets the same ones, and further connections
+are made only when calls overlap. If all are in use, threads wait in the order of their arrival.
+
+An interrupt such as Ctrl-C can come between any two steps. So a `Turn` names its sockets before their lock is tried,
+and the caller releases that lock whether it was acquired or not.
+"""
+
+import threading  # Its names are looked up late, because gevent may replace them after this import.
+import time
+from collections import deque
+from contextlib import suppress
+from typing import Final
+
+import attrs
+
+from bankd.client.core.call_errors import lock_timeout
+from bankd.client.core.connector import KnownCluster
+from bankd.client.drivers.sockets import Sockets
+from bankd.client.options import ClientOptions
+
+CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more of them busy, and a node takes 1,024.
+# A thread that waits tries out of turn this often. An interrupt may have swallowed the signal for it, or a signal
+# handler may hold up the thread before it.
+RETRY_S: Final = 0.25
+
+
+class Turn:
+    """The sockets that one call holds, or is about to try."""
+
+    __slots__ = ("sockets",)
+    sockets: Sockets
+
+
+class Pool:
+    """The connections of one client in one process."""
+
+    def __init__(self, options: ClientOptions) -> None:
+        self.known = KnownCluster(options)
+        self.is_closed = False
+        # Ids have their own lock, so that making one never waits for another thread's call. It is reentrant because a
+        # signal handler that makes a transfer may interrupt its holder.
+        self.ids_lock = threading.RLock()
+        self._options = options
+        self._numbers = range(min(options.max_in_flight, CONNECTIONS_MAX))
+        self._members = {0: Sockets(options, self.known)}
+        self._waiting: deque[threading.Lock] = deque()  # Each thread waits until its lock is released.
+
+    @property
+    def known_addresses(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys([*self._members[0].core.known_addresses, *self.known.members.addresses]))
+
+    def reopened(self) -> "Pool":
+        """Return a new pool for the same client. It accepts only the cluster that this one has spoken to."""
+        return Pool(attrs.evolve(self._options, cluster_id=self.known.cluster_id))
+
+    def acquire(self, turn: Turn, give_up_at: float) -> None:
+        """Lock sockets for a call. The caller must release the lock of `turn.sockets`, and then call `wake_next`.
+
+        Raises:
+          DeadlineExceeded: other threads were using all connections until `give_up_at`.
+        """
+        if (self._waiting and not self._is_in_call()) or not self._try(turn):
+            self._wait(turn, give_up_at)
+
+    def wake_next(self) -> None:
+        """Let the thread that has waited longest try again."""
+        if self._waiting:
+            with suppress(IndexError, RuntimeError):  # It has just left, or is awake already.
+                self._waiting[0].release()
+
+    def close(self) -> None:
+        """Close each connection once its call has ended."""
+        self.is_closed = True
+        for sockets in list(self._members.values()):
+            with sockets.lock:
+                sockets.close()
+            self.wake_next()
+
+    def close_inherited(self) -> None:
+        for sockets in self._members.values():
+            sockets.close_inherited()
+
+    def _is_in_call(self) -> bool:
+        """Whether this thread holds sockets already. It must not wait behind threads that wait for these."""
+        return any(sockets.lock._is_owned() for sockets in list(self._members.values()))  # type: ignore[attr-defined]
+
+    def _try(self, turn: Turn) -> bool:
+        for number in self._numbers:
+            turn.sockets = self._members.get(number) or self._add(number)
+            if turn.sockets.lock.acquire(blocking=False):
+                return True
+        return False
+
+    def _add(self, number: int) -> Sockets:
+        sockets = self._members.setdefault(number, Sockets(self._options, self.known))  # Another thread may be first.
+        if self.is_closed:  # `close` may not have seen them.
+            with sockets.lock:
+                sockets.close()
+        return sockets
+
+    def _wait(self, turn: Turn, give_up_at: float) -> None:
+        signal = threading.Lock()
+        signal.acquire()
+        try:
+            self._waiting.append(signal)
+            may_try = self._waiting[0] is signal
+            while not (may_try and self._try(turn)):
+                if (left_s := give_up_at - time.monotonic()) <= 0.0:
+                    raise lock_timeout(len(self._numbers))
+                signal.acquire(timeout=min(left_s, RETRY_S))
+                may_try = True
+        finally:
+            self._waiting.remove(signal)
+            self.wake_next()  # More connections may be free.
