@@ -1,7 +1,9 @@
-"""A lone durable transfer of an embedded bank, beside SQLite doing the same work: `python -m bench.embedded`.
+"""Durable transfers of an embedded bank, beside SQLite doing the same work: `python -m bench.embedded`.
 
 Both keep their files in the same folder, and take turns in each round. SQLite runs in WAL mode with
-`synchronous=FULL`, so each of its commits is one sync, as each transfer of the bank is.
+`synchronous=FULL`, so each of its commits is one sync, as a lone transfer of the bank is.
+
+Threads share the bank. In SQLite each has a connection of its own, and waits for the write lock as long as it takes.
 """
 
 import argparse
@@ -13,8 +15,8 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -22,15 +24,20 @@ from typing import Final
 from bankd.embedded import open_bank
 from bench import page
 from bench.table import Table
+from bench.threads import ACCOUNTS, THREADS, Transfer, add_loads, measure_threads
 from bench.workloads import OPENING, account, pair
 
-ACCOUNTS: Final = 50
 WARM_UP: Final = 200
+LOAD_S: Final = 2.0  # of each in a round
+BUSY_S_MAX: Final = 60.0
 
-SCHEMA: Final = """
+SETTINGS: Final = """
 PRAGMA journal_mode = WAL;
 PRAGMA synchronous = FULL;
 PRAGMA fullfsync = ON; -- On macOS this empties the cache of the drive, as the bank does.
+"""
+
+SCHEMA: Final = """
 CREATE TABLE accounts (id TEXT PRIMARY KEY, balance INTEGER NOT NULL);
 CREATE TABLE transfers (id TEXT UNIQUE, source TEXT, target TEXT, amount INTEGER, committed INTEGER, time_ns INTEGER);
 CREATE INDEX by_source ON transfers (source);
@@ -50,11 +57,16 @@ with open_bank(sys.argv[1]) as bank:
     print(imported - began, time.perf_counter() - imported)
 """
 
-Transfer = Callable[[str, str, int], object]
+
+def connect_sqlite(path: Path) -> sqlite3.Connection:
+    database = sqlite3.connect(path, timeout=BUSY_S_MAX, isolation_level=None, check_same_thread=False)
+    database.executescript(SETTINGS)
+    return database
 
 
 def open_sqlite(path: Path) -> sqlite3.Connection:
-    database = sqlite3.connect(path, isolation_level=None)
+    """Make a database with the accounts, and return a connection to it."""
+    database = connect_sqlite(path)
     database.executescript(SCHEMA)
     database.executemany("INSERT INTO accounts VALUES (?, ?)", [(account(one), OPENING) for one in range(ACCOUNTS)])
     return database
@@ -93,6 +105,15 @@ def measure(transfer: Transfer, count: int) -> dict[str, float]:
     }
 
 
+def compare_threads(table: Table, transfer: Transfer, sqlite_path: Path, rounds: int) -> None:
+    with ExitStack() as opened:
+        databases = [opened.enter_context(closing(connect_sqlite(sqlite_path))) for _ in range(THREADS)]
+        sides = ([transfer] * THREADS, [partial(transfer_in_sqlite, database) for database in databases])
+        for _ in range(rounds):
+            ours, theirs = (measure_threads(side, LOAD_S) for side in sides)
+            add_loads(table, f"{THREADS} threads", ours, "SQLite", theirs)
+
+
 def compare(folder: Path, rounds: int, transfers: int) -> str:
     table = Table()
     with open_bank(folder / "bank") as bank, closing(open_sqlite(folder / "sqlite.db")) as database:
@@ -106,6 +127,7 @@ def compare(folder: Path, rounds: int, transfers: int) -> str:
             for what in ours:
                 table.add(f"transfer, {what}", "us", ours[what], "SQLite", theirs[what])
                 table.add(f"the same in SQLite, {what}", "us", theirs[what])
+        compare_threads(table, bank.transfer, folder / "sqlite.db", rounds)
     for number in range(rounds):
         printed = subprocess.check_output([sys.executable, "-c", FIRST_TRANSFER, folder / f"new-{number}"])
         import_s, first_s = map(float, printed.split())
