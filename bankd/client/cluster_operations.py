@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.client.core import calls, cluster_calls
+from bankd.client.core import calls, cluster_calls, upgrade
 from bankd.client.core.pending import Call
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
@@ -34,6 +34,7 @@ from bankd.wire.refusal_codec import to_error
 T = TypeVar("T")
 
 STEP_S: Final = 5.0  # the timeout of one request of a change; it covers finding the leader and the new node
+STATUS_S_MAX: Final = 2.0  # a running node answers for itself immediately
 CALL_S_MIN: Final = 0.001  # with less time left no request is sent, since a clock may not even move by this much
 LAST_CALL_S_MIN: Final = 0.1  # the timeout of the second of two calls, if the first has used up the time
 
@@ -149,17 +150,34 @@ class ClusterOperations(Client, Protocol):
             steps = [Step(add=add)] if is_member_with_its_disk(new, answers) else [Step(remove=remove), Step(add=add)]
         return await _change_members(self, steps, dry_run, watch, timeout_s)
 
-    async def upgrade(self, *, timeout_s: float | None = None) -> ClusterVersion:
+    async def upgrade(self, *, dry_run: bool = False, timeout_s: float | None = None) -> ClusterVersion:
         """Raise the cluster version to the newest one that all nodes support, and return it.
 
         The nodes then use the formats of that version. Before the upgrade every node can go back to its former program,
         and after it none can. Calling this again returns the version that the cluster has.
 
+        With `dry_run` nothing is changed. The result has the version that the cluster would get, and the present index.
+
         Raises:
           BankError: nothing was changed. `reason` is "CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD" or "MEMBER_NOT_CONNECTED".
             With the last two, `metadata["nodes"]` names the nodes.
         """
-        return await _run(self, cluster_calls.upgrade(), None, timeout_s)
+        limit_s = self._options.limit_s(timeout_s)
+        give_up_at = self._driver.now() + limit_s
+
+        def left_s() -> float:
+            return max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
+
+        # This waits for a leader, so the statuses that follow are those of a working cluster.
+        index = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
+        answers = await _statuses(self, min(left_s() / 2, STATUS_S_MAX))
+        statuses = [answer for _, answer in answers if isinstance(answer, NodeStatus)]
+        statuses = statuses or [await _run(self, cluster_calls.node_status(), None, left_s())]
+        version = upgrade.check_programs(statuses)
+        if dry_run:
+            upgrade.check_members(statuses, version)
+            return ClusterVersion(version, LogIndex(index))
+        return await _run(self, cluster_calls.upgrade(), None, left_s())
 
     async def snapshot(
         self, endpoint: str | None = None, *, at_least: int | None = None, timeout_s: float | None = None

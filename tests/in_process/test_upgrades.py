@@ -58,6 +58,34 @@ async def test_nodes_are_upgraded_and_taken_back_one_by_one_until_the_version_is
     await cluster.wait_until(lambda: versions(cluster) == {NEW})
 
 
+@pytest.mark.world(reads=NEW - 1)
+@pytest.mark.parametrize("dry_run", [False, True])
+async def test_upgrade_is_refused_while_a_node_with_an_old_program_leads(cluster, client, dry_run):
+    async def refusal():
+        with pytest.raises(BankError) as refused:
+            await client.bank.cluster.upgrade(dry_run=dry_run, timeout_s=10.0)
+        return refused.value.reason, refused.value.metadata["nodes"]
+
+    await open_accounts(client)
+    await install(cluster, NEW, N1)
+    await client.bank.cluster.transfer_leader(N2, timeout_s=10.0)
+    assert await refusal() == ("PROGRAM_TOO_OLD", "n2,n3")
+    await cluster.hosts[N1].shut_down()
+    assert await refusal() == ("MEMBER_NOT_CONNECTED", "n1")
+
+
+async def test_dry_run_of_an_upgrade_foresees_the_answer_of_the_leader_and_changes_nothing(cluster, client):
+    await open_accounts(client)
+    await install(cluster, NEW)
+    assert (await client.bank.cluster.upgrade(dry_run=True, timeout_s=10.0)).version == NEW
+    await cluster.hosts[cluster.followers()[0]].shut_down()
+    await trio.sleep(ELECTION_TIMEOUT_S)
+    for dry_run in (True, False):
+        with pytest.raises(BankError, match="cannot be reached"):
+            await client.bank.cluster.upgrade(dry_run=dry_run, timeout_s=10.0)
+    assert versions(cluster) == {OLD}
+
+
 @pytest.mark.parametrize("leads", [False, True])
 async def test_node_that_goes_back_after_the_raise_is_refused_until_it_has_the_new_program_again(
     cluster, client, leads

@@ -9,6 +9,7 @@ from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.node.admission.supplies import history_shortage
 from bankd.status import MeshMember, NodeStatus, SecurityStatus, Shortage
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
+from bankd.wire.methods import Method
 from tests.bankctl.harness import ask, bankctl
 from tests.bankctl.statuses import MEMBERS, node_status
 from tests.client.fake_server import FakeBank
@@ -245,7 +246,7 @@ def test_upgrade_is_not_asked_of_a_node_with_an_old_program(cluster):
     assert ran.exit is Exit.UNAVAILABLE
     assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs bankd ")
     assert "start it with a newer bankd" in ran.err
-    assert cluster[0].requests == []
+    assert Method.UPGRADE_CLUSTER not in [method for method, _ in cluster[0].requests]
 
 
 def test_a_healthy_cluster_ends_with_ok(cluster):
