@@ -4,6 +4,9 @@
 sound backup, or what was there before, also after Ctrl-C, a crash, or two commands that save to the same name.
 `--force` replaces regular files only.
 
+There is one exception. If the cluster has a newer version than this program reads, the backup is kept without a replay,
+and a warning says so. A backup job with an old `bankctl` would otherwise save nothing after an upgrade.
+
 A backup holds every write that was acknowledged before the command. A linearizable read gives the index that it must
 cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, and prints a warning.
 
@@ -18,7 +21,7 @@ import stat
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import attrs
 
@@ -30,6 +33,7 @@ from bankctl.printing.output import Record, one_line
 from bankd.client.results import read_name
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.errors import BankError, Code, Exit, FileUnusable, NotAllowed, Refusal
+from bankd.shell import shell_command
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, Stale
 from bankd.units import byte_size
@@ -49,7 +53,7 @@ TAKEN: Final = (
 BACKUP: Final = (
     Column("file", TEXT),
     Column("node", TEXT),  # absent: not known whose it is
-    Column("sound", YES_NO),
+    Column("sound", YES_NO),  # absent: it is too new to be verified
     Column("cluster_id", TEXT),
     Column("index", INT),
     Column("term", INT),
@@ -115,14 +119,21 @@ def save(
     nodes = sources(ask_nodes(context), node)
     at_least = 0 if stale else acknowledged_index(context)
     saving = Saving(context, Path(str(file or to_dir)), at_least, in_folder=file is None, replace=force)
-    source, path, found = saving.run(nodes)
-    file = str(path)
-    where = f"{file}  index {found.header.index}  term {found.header.term}" if found.header else file
-    text = f"{where}  {byte_size(found.size_bytes)}  from {source.name}  verified: {holdings(found)}"
-    warning = missing_writes_warning(source) if stale else None
-    if warning:
-        context.printer.note(f"warning: {warning}")
-    row = {**row_of(file, found), "node": source.name, "read": read_word(stale), "warning": warning}
+    source, (path, taken, found) = saving.run(nodes)
+    warnings = [missing_writes_warning(source)] if stale else []
+    if found is None:
+        check = shell_command("bankctl snapshot show", path)
+        warnings.append(
+            f"the backup is kept, but not verified: its version is too new for this bankctl (with a newer one: {check})"
+        )
+        row: Row = {"file": str(path), "index": taken.index, "term": taken.term, "size_bytes": taken.size_bytes}
+        size, verdict = taken.size_bytes, "NOT verified"
+    else:
+        row, size, verdict = row_of(str(path), found), found.size_bytes, f"verified: {holdings(found)}"
+    for warning in warnings:
+        context.printer.warn(warning)
+    text = f"{path}  index {taken.index}  term {taken.term}  {byte_size(size)}  from {source.name}  {verdict}"
+    row = {**row, "node": source.name, "read": read_word(stale), "warning": "; ".join(warnings) or None}
     context.conclude(Record(BACKUP, row, text))
     return Exit.OK
 
@@ -218,6 +229,12 @@ def missing_writes_warning(source: NodeView) -> str:
     return f"no quorum has confirmed this backup of {source.name}: the last acknowledged writes may be missing from it"
 
 
+class Saved(NamedTuple):
+    path: Path
+    taken: SnapshotTaken
+    found: "Found | None"  # None: it is too new to be verified
+
+
 @attrs.frozen
 class Saving:
     context: CommandContext
@@ -226,8 +243,8 @@ class Saving:
     in_folder: bool = False  # `path` is a folder for several backups
     replace: bool = False  # in a folder: also what is no backup of this cluster
 
-    def run(self, nodes: Sequence[NodeView]) -> "tuple[NodeView, Path, Found]":
-        """Save a backup, and return the node that it came from, its file and its content.
+    def run(self, nodes: Sequence[NodeView]) -> tuple[NodeView, Saved]:
+        """Save a backup, and return it with the node that it came from.
 
         Raises BankError: every node failed; this is the last error.
         """
@@ -235,7 +252,7 @@ class Saving:
         while True:
             source = left.pop(0)
             try:
-                return source, *(self._add_from(source) if self.in_folder else self._save_from(source))
+                return source, self._add_from(source) if self.in_folder else self._save_from(source, self.path)
             except BankError as error:
                 if isinstance(error, NotAllowed):  # This node would refuse again. Another may have newer callers.
                     left = [node for node in left if node is not source]
@@ -243,21 +260,25 @@ class Saving:
                     raise
                 self.context.printer.note(f"{source.name}: {error}; starting again with {left[0].name}")
 
-    def _save_from(self, source: NodeView) -> "tuple[Path, Found]":
+    def _save_from(self, source: NodeView, path: Path, taken: SnapshotTaken | None = None) -> Saved:
         from bankd.snapshot import files
 
-        draft = files.create(self.path)
+        draft = files.create(path)
         try:
-            taken = take(self.context, source, self.at_least)
+            taken = taken or take(self.context, source, self.at_least)
             self._fetch(source, taken, draft.append)
-            found = self._verify(taken, draft.path)
-            draft.publish(self.path.name)
+            try:
+                found = self._verify(taken, draft.path)
+            except files.SnapshotTooNew:
+                found = None
+            draft.publish(path.name)
         finally:
             draft.abandon()  # does nothing once it is published
-        return self.path, found
+        return Saved(path, taken, found)
 
-    def _add_from(self, source: NodeView) -> "tuple[Path, Found]":
+    def _add_from(self, source: NodeView) -> Saved:
         from bankd.snapshot.backup_folder import BackupFolder, SnapshotDamaged
+        from bankd.snapshot.files import SnapshotTooNew
 
         taken = take(self.context, source, self.at_least)
         try:
@@ -265,12 +286,17 @@ class Saving:
             backup = BackupFolder(self.path).fetch(taken.size_bytes, fetch, replace=self.replace)
         except SnapshotDamaged as error:
             raise damaged_backup(str(error)) from error
+        except SnapshotTooNew:
+            # Its list of history files cannot be read, so one file gets everything. The content id in the name keeps it
+            # from replacing another backup.
+            name = f"{taken.index:020}-{taken.term:020}-{taken.content_id.hex()}.snap"
+            return self._save_from(source, self.path / name, taken)
         try:
             found = self._verify(taken, backup.draft.path)
             backup.draft.publish(backup.name)
         finally:
             backup.draft.abandon()  # does nothing once it is published
-        return self.path / backup.name, found
+        return Saved(self.path / backup.name, taken, found)
 
     def _fetch_range(
         self, source: NodeView, taken: SnapshotTaken, begin: int, end: int | None, write: Callable[[bytes], object]

@@ -34,6 +34,7 @@ from bankd.storage.files.disk import OsDisk, OsFile
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIXES
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
+from bankd.storage.snapshots.format import SnapshotTooNew as SnapshotTooNew  # for those who call `verify`
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.temporary import temporary_path
 from bankd.wire.entries import decode_configuration
@@ -75,7 +76,7 @@ def verify(path: Path, watch: Watch = lambda _size, _total: None) -> Found:
 
     Raises:
       FileUnusable: there is no such file, or it is not for us to read.
-      DataDirForeign: a newer program wrote it.
+      SnapshotTooNew: a newer program wrote it.
     """
     with closing(open_read_only(path)) as file:
         found = _read_header(path, file)

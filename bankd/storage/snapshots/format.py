@@ -217,11 +217,15 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
     return SnapshotHeader(ClusterId(found_id), *place, digest, configuration, version - 1, files), encoded
 
 
+class SnapshotTooNew(DataDirForeign):
+    """The header of a snapshot is sound, and names a format that this program does not read."""
+
+
 def check_version(path: Path, cluster_version: int, version_max: int) -> None:
-    """Raise DataDirForeign if a program that reads cluster versions up to `version_max` cannot read this snapshot."""
+    """Raise SnapshotTooNew if a program that reads cluster versions up to `version_max` cannot read this snapshot."""
     if cluster_version > version_max:
         known = f"this program knows formats up to {version_max + 1}"
-        raise DataDirForeign(f"{path} has format {cluster_version + 1}, {known}: start a newer bankd")
+        raise SnapshotTooNew(f"{path} has format {cluster_version + 1}, {known}: start a newer bankd")
 
 
 def encode_footer(footer: Footer) -> bytes:

@@ -1,6 +1,7 @@
 """Backups: taken, fetched, verified, and shown; and what is left when something goes wrong."""
 
 import os
+from functools import partial
 from io import BytesIO, StringIO
 
 import pytest
@@ -12,10 +13,12 @@ from bankctl.errors import CommandFailed
 from bankctl.parsing.parser import Invocation, parse
 from bankctl.printing.output import Host, Printer
 from bankd.core.replica.refusals import snapshot_under_way
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import TimeNs
 from bankd.wire.methods import Method
 from tests.bankctl.harness import ask, bankctl
+from tests.client import fake_server
 from tests.client.fake_server import (
     CLUSTER_ID,
     WAITED_OUT_S,
@@ -112,6 +115,21 @@ def test_a_backup_is_the_leaders_snapshot_byte_by_byte(cluster, tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == ["bank.snap"]
     assert path.read_bytes() == cluster[1].snapshots[0].data
     assert path.stat().st_mode & 0o777 == 0o600  # it holds every balance
+
+
+@pytest.mark.parametrize("target", ["{}/bank.snap", "--to-dir {}"])
+def test_a_backup_that_is_too_new_to_verify_is_kept_with_a_warning(cluster, tmp_path, monkeypatch, target):
+    monkeypatch.setattr(fake_server, "snapshot_of", partial(snapshot_of, cluster_version=CLUSTER_VERSION_NEWEST))
+    with monkeypatch.context() as older:
+        older.setattr("bankd.storage.snapshots.format.CLUSTER_VERSION_NEWEST", CLUSTER_VERSION_NEWEST - 1)
+        ran = ask(cluster, "snapshot save -q", target.format(tmp_path))
+        again = ask(cluster, "snapshot save -o json --force", target.format(tmp_path))
+    [kept] = tmp_path.iterdir()
+    assert (ran.exit, ran.out.endswith("from n2  NOT verified\n")) == (Exit.OK, True)
+    assert ran.err.startswith("warning: the backup is kept, but not verified: its version is too new")
+    assert ("sound" in again.json, "not verified" in again.json["warning"]) == (False, True)
+    assert kept.read_bytes() == cluster[1].snapshots[0].data
+    assert bankctl("snapshot", "show", str(kept)).exit is Exit.OK
 
 
 def test_a_backup_can_be_anothers(cluster, tmp_path):
