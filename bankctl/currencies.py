@@ -70,6 +70,11 @@ class Currencies:
         default, *others = self._list(LINEARIZABLE)
         return None if others else default
 
+    def existing(self) -> tuple[Currency, ...]:
+        """Return the currencies of the bank, the default one first. It has the code that an earlier leg gives it."""
+        default, *others = self._list(LINEARIZABLE)
+        return (default if default.code else self._by_code[""]), *others
+
     def have_codes(self) -> bool:
         """Return whether any currency of the bank has a code, as far as one node knows."""
         return any(currency.code for currency in self._list(Stale()))

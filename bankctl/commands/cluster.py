@@ -1,4 +1,4 @@
-"""`cluster status`, `members`, `health`, `transfer-leader`, `upgrade`."""
+"""`cluster status`, `members`, `health`, `transfer-leader`."""
 
 from time import sleep
 from typing import Final
@@ -98,7 +98,6 @@ CHECKS: Final = (
     Column("warning", YES_NO, in_table=False),  # absent: it is none
 )
 LEADER: Final = (Column("leader", TEXT), Column("term", INT))
-UPGRADE: Final = (Column("cluster_version", INT), Column("index", INT))
 
 NODE_S_MAX: Final = 2.0  # a running node answers for itself immediately, without any quorum
 ID_DIGITS_SHOWN: Final = 8  # of a cluster's id
@@ -360,18 +359,4 @@ def transfer_leader(context: CommandContext, *, node: str | None) -> Exit:
         moved = admin.transfer_leader(node, timeout_s=context.left_s())
     text = f"{moved.leader_id} leads in term {moved.term}   {stopwatch}"
     context.conclude(Record(LEADER, {"leader": moved.leader_id, "term": moved.term}, text))
-    return Exit.OK
-
-
-def upgrade(context: CommandContext) -> Exit:
-    """Raise the cluster version. Repeated, it prints the version that the cluster has."""
-    admin = context.bank.cluster
-    stopwatch = Stopwatch()
-    with context.writing(
-        "the upgrade", ask="bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
-    ):
-        raised = admin.upgrade(timeout_s=context.left_s())
-    text = f"the cluster has version {raised.version}   index {raised.index}   {stopwatch}"
-    row: Row = {"cluster_version": raised.version, "index": raised.index}
-    context.conclude(Record(UPGRADE, row, text))
     return Exit.OK

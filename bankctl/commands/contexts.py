@@ -61,7 +61,7 @@ def use(context: CommandContext, *, name: str) -> Exit:
     where = f": {','.join(target.endpoints)}" if target else ", which saves nothing"
     context.conclude(Record(COLUMNS, row(name, target, used), f"context {name} is in use{where}"))
     if winning := [variable for variable in VARIABLES if context.environ.get(variable)]:
-        context.printer.note(f"warning: the environment wins over every context, and has {', '.join(winning)}")
+        context.printer.warn(f"the environment wins over every context, and has {', '.join(winning)}")
     return Exit.OK
 
 

@@ -19,6 +19,7 @@ from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
 from bankctl.parsing.limits import LimitChanges
 from bankctl.parsing.parser import parse_within
+from bankctl.parsing.slips import warn_of_currency, warn_of_value_dates
 from bankctl.parsing.transaction_table import LEGS
 from bankctl.values import NO_BOUND
 from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
@@ -74,6 +75,7 @@ def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg], 
     currencies.prepare({one.values.get("source") or one.values.get("account") or "" for one in typed} - {""})
     maker = LegMaker(context, currencies, command, tx_id)
     if command != "submit":
+        warn_of_value_dates(context.printer, (one.values.get("value_date") for one in typed))
         return [maker.make(one) for one in typed]
     made = []
     for number, one in enumerate(typed, 1):
@@ -182,7 +184,9 @@ class LegMaker:
         if exponent is None and not default:
             raise usage("a currency needs --exponent, its number of decimals", self._see)
         exponent = DEFAULT_CURRENCY.exponent if exponent is None else exponent
-        self._currencies.expect_currency(Currency(code, exponent, default))
+        new = Currency(code, exponent, default)
+        warn_of_currency(self._context.printer, new, self._currencies.existing())
+        self._currencies.expect_currency(new)
         return legs.currency(code, exponent=exponent, default=default, **rest)
 
     def _of_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> MadeLeg:

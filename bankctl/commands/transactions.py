@@ -1,4 +1,4 @@
-"""`submit`, `account update`, `account close`, `currency add` and `period`: one transaction, sent and printed."""
+"""`submit`, `account update`, `account close` and `period list`; how one transaction is sent and printed."""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -22,6 +22,7 @@ from bankctl.outcomes import (
     refused_words,
     row_of,
 )
+from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import (
     EXACT_TEXT,
     INT,
@@ -89,17 +90,14 @@ def submit(
     label: Mapping[str, str],
 ) -> Exit:
     typed = parse_legs(leg)
+    warn_of_value_dates(context.printer, [value_date, *(one.values["value_date"] for one in typed)])
     return send_legs(
         context, "submit", typed, tx_id, memo=memo, reference=reference, value_date=value_date, labels=label
     )
 
 
-def update_account(context: CommandContext, *, tx_id: str | None, **values: object) -> Exit:
-    return send_legs(context, "account update", [TypedLeg(LegKind.UPDATE, values)], tx_id)
-
-
-def add_currency(context: CommandContext, **values: object) -> Exit:
-    return send_legs(context, "currency add", [TypedLeg(LegKind.CURRENCY, values)], None)
+def update_account(context: CommandContext, *, tx_id: str | None, memo: str, **values: object) -> Exit:
+    return send_legs(context, "account update", [TypedLeg(LegKind.UPDATE, values)], tx_id, memo=memo)
 
 
 def close_account(context: CommandContext, *, account: str, sweep_to: str | None, tx_id: str | None) -> Exit:
@@ -109,16 +107,6 @@ def close_account(context: CommandContext, *, account: str, sweep_to: str | None
     def send(sent_id: str) -> Transaction:
         return context.bank.close_account(account, sweep_to=sweep_to, tx_id=sent_id, timeout_s=context.left_s())
 
-    return send_transaction(context, tx_id, send)
-
-
-def close_period(context: CommandContext, *, day: date, tx_id: str | None) -> Exit:
-    def send(sent_id: str) -> Transaction:
-        return context.bank.close_period(day, tx_id=sent_id, timeout_s=context.left_s())
-
-    closed = context.bank.list_closed_periods(timeout_s=context.left_s())
-    if closed and day <= closed[-1].last_day:
-        context.printer.warn(f"all days up to {closed[-1].last_day} are closed already, so this changes nothing")
     return send_transaction(context, tx_id, send)
 
 

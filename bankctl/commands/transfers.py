@@ -23,6 +23,7 @@ from bankctl.outcomes import (
     outcome,
     row_of,
 )
+from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
 from bankctl.rows import AMOUNT, EXCEEDED, OF_HOLDS, leg_columns, money_of
@@ -99,6 +100,7 @@ def transfer(
             force=force,
         )
 
+    warn_of_value_dates(context.printer, [value_date])
     found = find_currency()
     minor_units = read_amount("AMOUNT", amount, parse_amount, found, command="transfer")
     return send_once(context, tx_id, send)

@@ -34,7 +34,5 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         yield "--wide is ignored: sums have no further columns"
     if "confirm" in typed and "dry_run" in typed:
         yield "--confirm is ignored: --dry-run changes nothing"
-    elif "confirm" in typed and "yes" in typed:
-        yield "--confirm is ignored: --yes skips the question"
     if "interval" in typed and asked.values.get("count") == 1:
         yield "--interval is ignored: --count 1 takes a single sample"

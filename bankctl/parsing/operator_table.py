@@ -22,9 +22,11 @@ REMOTE: Final = (
 )
 
 SAVE_ABOUT: Final = """\
-Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and sound. It holds all writes that
+Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and no damage is found. It holds all writes that
 were acknowledged before the command. If no quorum answers, this cannot be known: then --stale saves the state of the most
 up-to-date node that answers, and the latest writes may be missing.
+
+If the cluster version is too new for this bankctl, the backup is kept without a replay, and a warning says so. In DIR it is then one file with everything.
 
 Old transfers never change. So with --to-dir each backup adds a small file to DIR, and the history files that are not there yet. Delete old backups
 (.state) as you like, but no .rows file that a backup still needs.
@@ -51,6 +53,7 @@ DRY_RUN: Final = Flag("--dry-run", "show the resulting members, or why the chang
 YES: Final = Flag("--yes", "do not ask for confirmation")
 CONFIRM: Final = Flag("--confirm", "say what will happen, and ask first; a context can make this the default", parse=parse_switch, env="BANKCTL_CONFIRM")  # fmt: skip
 CONFIRMING: Final = (CONFIRM, YES)  # see bankctl/confirmation.py
+IRREVERSIBLE: Final = (Flag("--dry-run", "say what would happen, or why it would be refused, and change nothing"), *CONFIRMING)  # fmt: skip
 TOP_ABOUT: Final = """\
 On a terminal it draws the newest sample in place. Elsewhere it prints each sample: as plain lines, with -o json as one object in a line, and with
 -o csv as one record for each node. `commit` is the median time from when the leader gets a write until a majority has stored it, `read` the time of one
@@ -97,8 +100,8 @@ OPERATOR_COMMANDS: Final = (
         (Argument("node", "NODE", "the new leader (default: the most up-to-date voter)", required=False, may_be_empty=True),),
     ),
     Command(
-        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.cluster:upgrade",
-        ("cluster upgrade", "cluster upgrade -o json"), about=UPGRADE_ABOUT,
+        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.irreversible.upgrade:upgrade",
+        ("cluster upgrade --dry-run", "cluster upgrade --confirm"), (), IRREVERSIBLE, about=UPGRADE_ABOUT,
     ),
     Command(
         ("cluster", "add-node"), "add a running node to the cluster", "bankctl.commands.members:add_node",

@@ -10,6 +10,7 @@ import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
+from bankctl.parsing.operator_table import IRREVERSIBLE
 from bankctl.values import (
     NO_EXPIRY,
     check_amount,
@@ -88,7 +89,10 @@ Only an account with the balance 0 and without open holds can be closed. With --
 transfers, and `bankctl account update --state open` opens it again."""
 CURRENCY_ABOUT: Final = """\
 A currency stays forever, and its exponent never changes. Adding it again with the same exponent changes nothing. The default currency is that of all
-accounts that name none, and can get a code once."""
+accounts that name none, and can get a code once.
+
+A warning says if the exponent is not that of ISO 4217, or if the code was probably meant for the default currency. With --dry-run or --confirm you see
+it before anything changes."""
 SUBMIT_ABOUT: Final = """\
 The legs run in order, and all take effect or none. A refusal names the leg and the cause, and the exit code is 1. With --tx-id it is safe to run the
 same command again. Words within a leg are quoted as in a shell. These are the kinds of legs:
@@ -122,7 +126,7 @@ the release an id with --tx-id."""
 UPDATE_ACCOUNT: Final = Command(
     ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.transactions:update_account",
     ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --velocity out/day=1000.00"),
-    (ACCOUNT,), (*SETTINGS, NEW_LABEL, TX_ID), about=UPDATE_ABOUT,
+    (ACCOUNT,), (*SETTINGS, NEW_LABEL, TX_ID, attrs.evolve(MEMO, summary="text that is kept with the change, such as its reason")), about=UPDATE_ABOUT,
 )  # fmt: skip
 CLOSE_ACCOUNT: Final = Command(
     ("account", "close"), "close an account", "bankctl.commands.transactions:close_account",
@@ -130,8 +134,8 @@ CLOSE_ACCOUNT: Final = Command(
     (ACCOUNT,), (Flag("--sweep-to", "first move its money to this account", "ACCOUNT"), TX_ID), about=CLOSE_ABOUT,
 )  # fmt: skip
 ADD_CURRENCY: Final = Command(
-    ("currency", "add"), "add a currency, or name the default one", "bankctl.commands.transactions:add_currency",
-    ("currency add JPY --exponent 0", "currency add EUR --default"), (CODE,), DEFINITION, about=CURRENCY_ABOUT,
+    ("currency", "add"), "add a currency, or name the default one", "bankctl.commands.irreversible.ledger:add_currency",
+    ("currency add JPY --exponent 0", "currency add EUR --default"), (CODE,), (*DEFINITION, *IRREVERSIBLE), about=CURRENCY_ABOUT,
 )  # fmt: skip
 PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last day such as 2026-11-15", parse_last_day)
 PERIOD_ABOUT: Final = """\
@@ -139,8 +143,8 @@ Closes the period and all days before it. From then on their statements never ch
 one of these days is refused. This cannot be undone. The last day must have ended in every time zone, which it has at
 12:00 UTC of the next day. Only an admin may close a period, and the cluster needs version 9."""
 CLOSE_PERIOD: Final = Command(
-    ("period", "close"), "close a month, so that its statements never change", "bankctl.commands.transactions:close_period",
-    ("period close 2026-11", "period close 2026-12-15"), (PERIOD,), (TX_ID,), about=PERIOD_ABOUT,
+    ("period", "close"), "close a month, so that its statements never change", "bankctl.commands.irreversible.ledger:close_period",
+    ("period close 2026-11 --confirm", "period close 2026-12-15 --dry-run"), (PERIOD,), (TX_ID, *IRREVERSIBLE), about=PERIOD_ABOUT,
 )  # fmt: skip
 SUBMIT: Final = Command(
     ("submit",), "make a transaction of several legs, all or none", "bankctl.commands.transactions:submit",

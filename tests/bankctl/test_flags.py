@@ -59,8 +59,14 @@ EFFECTS = {
     "account list [--label a=b]": "ann\t",
     "account list [--sum]": "9.00   2 accounts",
     "currency add KWD [--exponent 3]": "exponent 3",
-    "currency add EUR --exponent 2 [--default]": "default",
+    "currency add EUR --exponent 2 [--default]": "2  default",
     "period close 2023-10 [--tx-id mine]": "id mine",
+    "account update ann --floor 0 [--memo why]": "memo why",
+    **{
+        f"{line} {flags}": seen
+        for line in ("period close 2023-10", "currency add KWD --exponent 3", "cluster upgrade")
+        for flags, seen in (("[--dry-run]", "dry run"), ("[--confirm]", "asks for"), ("--confirm [--yes]", "asks for"))
+    },
     "history [--reference inv-1]": "first",
     "history [--caller shop]": "first",
     "history [--kind open]": "first",
@@ -248,6 +254,7 @@ def observe(slept, monkeypatch):
     def observe(line):
         with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder):
             server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+            server.bank.version -= line.startswith("cluster upgrade")
             server.refilling = "a lost disk" if line.startswith("cluster health") else ""
             server.observers = (MeshMember("n4", "h4:1", "alive", "observer", 9, 1, 5000, 400),)
             server.bank.changes.append(MembershipReport(7, ("n1",), (), is_done=True))

@@ -1,0 +1,39 @@
+"""What --dry-run prints, and what --confirm shows before it asks."""
+
+from collections.abc import Callable
+from typing import Final
+
+import attrs
+
+from bankctl.command_context import CommandContext
+from bankctl.confirmation import ask_user, wants_confirmation
+from bankctl.errors import NOTHING_CHANGED
+from bankctl.printing.columns import TEXT, YES_NO, Column, Row
+from bankctl.printing.output import Record
+
+DRY_RUN: Final = (Column("dry_run", YES_NO), Column("changes", YES_NO), Column("effect", TEXT))
+
+
+@attrs.frozen
+class Forecast:
+    """What a command would do, as one or two sentences."""
+
+    effect: str
+    changes: bool = True
+
+
+def may_go_on(
+    context: CommandContext, foresee: Callable[[], Forecast], *, dry_run: bool, confirm: bool | None, yes: bool
+) -> bool:
+    """Print the forecast of a dry run and return False, or else ask the user if that is wanted.
+
+    Raises CommandFailed or BankError: the command would be refused, or the user did not agree.
+    """
+    if dry_run:
+        forecast = foresee()
+        row: Row = {"dry_run": True, "changes": forecast.changes, "effect": forecast.effect}
+        context.printer.record(Record(DRY_RUN, row, f"{forecast.effect}\ndry run: {NOTHING_CHANGED}"))
+        return False
+    if wants_confirmation(context, confirm=confirm, yes=yes) and (forecast := foresee()).changes:
+        ask_user(context, forecast.effect)
+    return True

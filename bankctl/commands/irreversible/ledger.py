@@ -1,0 +1,90 @@
+"""`period close` and `currency add`. A node decides their forecast by the rules of the ledger."""
+
+from datetime import date, timedelta
+
+import attrs
+
+from bankctl.causes import cause
+from bankctl.command_context import CommandContext
+from bankctl.commands.irreversible.forecast import Forecast, may_go_on
+from bankctl.commands.legs import TypedLeg, make_legs
+from bankctl.commands.sending import before_sending, id_conflict
+from bankctl.commands.transactions import send_transaction, try_legs
+from bankctl.currencies import Currencies
+from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
+from bankd.client import Leg, Transaction, TransactionRequest, legs
+from bankd.errors import Code, Exit, IdConflict
+from bankd.types import DEFAULT_CURRENCY, LegKind
+
+
+def close_period(
+    context: CommandContext, *, day: date, tx_id: str | None, dry_run: bool, confirm: bool | None, yes: bool
+) -> Exit:
+    def foresee() -> Forecast:
+        require_acceptance(context, legs.close_period(day), tx_id)
+        if closed_until and day <= closed_until:
+            return Forecast(f"All days up to {closed_until} are closed already.", changes=False)
+        days = f"the days from {closed_until + timedelta(days=1)}" if closed_until else "all days"
+        return Forecast(
+            f"This closes {days} up to {day}, and cannot be undone. "
+            "A transfer with a value date on one of these days is then refused."
+        )
+
+    def send(sent_id: str) -> Transaction:
+        return context.bank.close_period(day, tx_id=sent_id, timeout_s=context.left_s())
+
+    closed = context.bank.list_closed_periods(timeout_s=context.left_s())
+    closed_until = closed[-1].last_day if closed else None
+    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+        return Exit.OK
+    if closed_until and day <= closed_until:
+        context.printer.warn(f"all days up to {closed_until} are closed already, so this changes nothing")
+    return send_transaction(context, tx_id, send)
+
+
+def add_currency(
+    context: CommandContext,
+    *,
+    code: str,
+    exponent: int | None,
+    default: bool,
+    dry_run: bool,
+    confirm: bool | None,
+    yes: bool,
+) -> Exit:
+    def foresee() -> Forecast:
+        [(leg, _)] = made
+        require_acceptance(context, leg, None)
+        if any(currency.code == code for currency in Currencies(context).existing()):
+            return Forecast(f"The bank has {code} already.", changes=False)
+        if default:
+            return Forecast(
+                f"This names the default currency {code}, with {DEFAULT_CURRENCY.exponent} decimals, and cannot be "
+                f"undone. All accounts that were opened without a currency then have {code}."
+            )
+        return Forecast(
+            f"This adds the currency {code} with {exponent} decimals, and cannot be undone. Its decimals never change."
+        )
+
+    typed = TypedLeg(LegKind.CURRENCY, {"code": code, "exponent": exponent, "default": default})
+    made = make_legs(context, "currency add", [typed], None)
+    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+        return Exit.OK
+    return send_transaction(context, None, lambda sent_id: try_legs(context, made, sent_id))
+
+
+def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> None:
+    """Have a node decide the leg in a dry run. Raises CommandFailed or BankError if it would not take effect."""
+    with before_sending("transaction", tx_id):
+        decided = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
+    if decided.denied:
+        reason, message = "PERMISSION_DENIED", "this caller may not do this"
+        raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, HINTS_BY_REASON[reason]))
+    [result] = decided.results
+    assert isinstance(result, Transaction), "the result of a TransactionRequest"
+    if isinstance(result.error, IdConflict):
+        raise id_conflict(result.error, "transaction")
+    if result.error is not None:
+        message = f"this would be refused: {cause(result.legs[0]) or result.error}"
+        failure = failure_of(result.error)
+        raise CommandFailed(attrs.evolve(failure, exit=Exit.REFUSED, message=message, hint="nothing was sent"))

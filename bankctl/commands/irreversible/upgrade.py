@@ -1,0 +1,40 @@
+"""`cluster upgrade`."""
+
+from typing import Final
+
+from bankctl.command_context import CommandContext, Stopwatch
+from bankctl.commands.irreversible.forecast import Forecast, may_go_on
+from bankctl.printing.columns import INT, Column
+from bankctl.printing.output import Record
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import Exit
+
+UPGRADE: Final = (Column("cluster_version", INT), Column("index", INT))
+
+
+def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes: bool) -> Exit:
+    """Raise the cluster version. Repeated, it prints the version that the cluster has."""
+
+    def foresee() -> Forecast:
+        version = admin.upgrade(dry_run=True, timeout_s=context.left_s()).version
+        present = admin.node_status(timeout_s=context.left_s()).cluster_version
+        if version <= present:
+            return Forecast(f"The cluster has version {version} already.", changes=False)
+        return Forecast(
+            f"This raises the cluster version from {present} to {version}, and cannot be undone. "
+            "No node can then go back to a program that does not read this version."
+        )
+
+    admin = context.bank.cluster
+    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+        return Exit.OK
+    stopwatch = Stopwatch()
+    with context.writing(
+        "the upgrade", ask="bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
+    ):
+        raised = admin.upgrade(timeout_s=context.left_s())
+    if raised.version < CLUSTER_VERSION_NEWEST:
+        context.printer.warn(f"the nodes need a newer bankd for cluster version {CLUSTER_VERSION_NEWEST}")
+    text = f"the cluster has version {raised.version}   index {raised.index}   {stopwatch}"
+    context.conclude(Record(UPGRADE, {"cluster_version": raised.version, "index": raised.index}, text))
+    return Exit.OK

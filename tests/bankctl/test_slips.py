@@ -1,0 +1,155 @@
+"""What cannot be undone can be tried first, is asked for on request, and has warnings for likely mistakes."""
+
+import shlex
+import time
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from bankctl import command_context
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE
+from bankd.errors import Exit
+from tests.bankctl.harness import Keyboard, bankctl
+
+EFFECTS = {
+    "period close 2023-10": "This closes all days up to 2023-10-31, and cannot be undone.",
+    "currency add JPY --exponent 0": "This adds the currency JPY with 0 decimals, and cannot be undone.",
+    "currency add EUR --default": "This names the default currency EUR, with 2 decimals, and cannot be undone.",
+    "cluster upgrade": f"This raises the cluster version from {HOLDS_SINCE} to {CLUSTER_VERSION_NEWEST}, and cannot",
+}
+YEN = "currency add JPY --exponent 0"
+
+
+@pytest.fixture
+def ask(server, tmp_path):
+    def ask(line, *, typed=None, **variables):
+        environ = {"BANKCTL_ENDPOINTS": server.address, "XDG_CONFIG_HOME": str(tmp_path), **variables}
+        stdin = Keyboard(typed) if isinstance(typed, bytes) else typed or b"yes\n"
+        return bankctl(*shlex.split(line), stdin=stdin, environ=environ)
+
+    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+    return ask
+
+
+def state(server):
+    return server.bank.version, server.bank.ledger.digest
+
+
+@pytest.mark.parametrize("line", EFFECTS)
+def test_nothing_changes_until_the_user_agrees(server, ask, line):
+    if line == "cluster upgrade":
+        server.bank.version = HOLDS_SINCE
+    before = state(server)
+    tried = ask(f"{line} --dry-run")
+    assert (tried.exit, tried.err, tried.lines[1]) == (Exit.OK, "", "dry run: nothing was changed")
+    assert tried.out.startswith(EFFECTS[line])
+    for typed in (b"no\n", b"\n", b""):
+        declined = ask(f"{line} --confirm", typed=typed)
+        assert (declined.exit, declined.out, declined.err.startswith(EFFECTS[line])) == (Exit.USAGE, "", True)
+    piped = ask(f"{line} --confirm")
+    assert (piped.exit, "no terminal (nothing was changed; add --yes)" in piped.err) == (Exit.USAGE, True)
+    assert state(server) == before
+
+    assert ask(f"{line} --confirm", typed=b"Y\n").exit is Exit.OK
+    assert state(server) != before
+    assert ask(f"{line} --dry-run -o json").json["changes"] is False
+    assert ask(f"{line} --confirm").exit is Exit.OK, "there is nothing to ask"
+
+
+@pytest.mark.parametrize("flag", ["--dry-run", "--confirm"])
+@pytest.mark.parametrize(
+    ("line", "exit_code", "reason"),
+    [
+        ("period close 2099-01", Exit.REFUSED, "PERIOD_NOT_OVER"),
+        ("currency add JPY --exponent 2", Exit.REFUSED, "CURRENCY_EXISTS"),
+        ("period close 2023-10 --tx-id used", Exit.ID_CONFLICT, "ID_CONFLICT"),
+    ],
+)
+def test_what_would_be_refused_fails_and_records_nothing(server, ask, line, exit_code, reason, flag):
+    ask(YEN)
+    ask("transfer acct1 acct2 1 --tx-id used")
+    before = state(server)
+    ran = ask(f"{line} {flag}", typed=b"yes\n")
+    assert (ran.exit, ran.err.startswith(f"error: {reason}: "), state(server)) == (exit_code, True, before)
+
+
+@pytest.mark.parametrize(
+    ("saved", "variable", "flags", "asks"),
+    [
+        ("", "", "", False),
+        ("", "1", "", True),
+        ("", "1", "--yes", False),
+        ("", "0", "--confirm", True),
+        ("--confirm", "", "", True),
+        ("--confirm", "false", "", False),
+        ("--confirm", "", "--yes", False),
+        ("--confirm", "", "--context default", False),
+    ],
+)
+def test_a_flag_wins_over_the_variable_and_the_variable_over_the_context(ask, saved, variable, flags, asks):
+    ask(f"context add bank {saved}")
+    ask("context use bank")
+    ran = ask(f"{YEN} {flags}", typed=b"yes\n", BANKCTL_CONFIRM=variable)
+    assert (ran.exit, "Type yes to continue" in ran.err) == (Exit.OK, asks)
+
+
+def test_a_variable_that_is_neither_on_nor_off_is_refused(ask):
+    assert "BANKCTL_CONFIRM: 'always' is neither on nor off" in ask(YEN, BANKCTL_CONFIRM="always").err
+
+
+def test_the_time_that_the_user_thinks_does_not_count(ask, monkeypatch):
+    class Slow(Keyboard):
+        def readline(self):
+            clock.monotonic = lambda: time.monotonic() + 3600
+            return b"yes\n"
+
+    clock = SimpleNamespace(**vars(time))
+    monkeypatch.setattr(command_context, "time", clock)
+    assert ask(f"{YEN} --confirm", typed=Slow()).exit is Exit.OK
+
+
+@pytest.mark.parametrize("output", ["text", "json"])
+def test_a_warning_comes_before_the_question(ask, output):
+    ran = ask(f"currency add JPY --exponent 2 --confirm -o {output}", typed=b"no\n")
+    assert ran.err.startswith("warning: JPY has 0 decimals in ISO 4217, not 2")
+
+
+@pytest.mark.parametrize(
+    ("lines", "warning"),
+    [
+        ("currency add KWD --exponent 2", "KWD has 3 decimals in ISO 4217, not 2"),
+        ("currency add JPY --default", "JPY has 0 decimals in ISO 4217, not 2"),
+        ("submit --leg 'currency CLF --exponent 0'", "CLF has 4 decimals in ISO 4217, not 0"),
+        ("currency add EUR --exponent 2", "the right command is: bankctl currency add --default EUR)"),
+        ("currency add EUR --default; currency add USD --exponent 2", ""),
+        ("submit --leg 'currency EUR --default' --leg 'currency USD --exponent 2'", ""),
+        ("currency add EUR --exponent 2; currency add EUR --exponent 2", ""),
+        ("currency add POINTS --exponent 2", ""),
+        ("currency add XAU --exponent 6", ""),
+    ],
+)
+def test_a_currency_that_is_probably_a_mistake_has_a_warning(ask, lines, warning):
+    *_, ran = [ask(f"{line} -q") for line in lines.split("; ")]
+    assert (ran.exit, warning in ran.err, bool(ran.err)) == (Exit.OK, True, bool(warning))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "transfer acct1 acct2 1 --value-date {}",
+        "hold create acct1 acct2 1 --value-date {}",
+        "submit --leg 'transfer acct1 acct2 1' --value-date {}",
+        "submit --leg 'transfer acct1 acct2 1 --value-date {}'",
+    ],
+)
+def test_a_value_date_more_than_a_year_ahead_has_a_warning(ask, line):
+    near, far = (datetime.now(UTC).date() + timedelta(days=days) for days in (365, 368))
+    assert ask(line.format(near)).err == ""
+    ran = ask(line.format(far))
+    assert (ran.exit, ran.err) == (Exit.OK, f"warning: the value date {far} is more than a year ahead\n")
+
+
+def test_the_memo_of_an_update_is_recorded(ask):
+    ask("account update acct1 --state frozen --memo 'court order 7' --tx-id freeze")
+    assert ask("status freeze -o json").json["memo"] == "court order 7"
