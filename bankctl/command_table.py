@@ -39,10 +39,12 @@ from bankctl.values import (
     parse_duration,
     parse_encoding,
     parse_endpoints,
+    parse_heading,
     parse_id_prefix,
     parse_kinds,
     parse_read_mode,
     parse_run,
+    to_headings,
     to_kinds,
 )
 from bankd.money_text import parse_money
@@ -147,33 +149,24 @@ returned of it. All reversals of a transfer together never return more than it m
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
 undone, and no hold opens again."""
-FILE: Final = Argument("file", "FILE", "a .csv, .jsonl or .parquet file, or - for stdin", takes_file=True)
-FILE_FORMAT: Final = Flag(
-    "--format",
-    "csv, jsonl or parquet (default: by the name of the file)",
-    "FORMAT",
-    one_of(FILE_FORMATS),
-    offers=FILE_FORMATS,
-)
-ENCODING: Final = Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding)
-IGNORE: Final = Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default="")
-DECIMAL_MARK: Final = Flag(
-    "--decimal-mark", "what stands before the decimals of amounts, . or , (decides 1.250)", "MARK", one_of((".", ","))
-)
-UNITS: Final = Flag(
-    "--units",
-    "what the numbers of a Parquet file count: major (1250 is 1250.00) or minor (1250 is 12.50)",
-    "UNITS",
-    one_of(("major", "minor")),
-    offers=("major", "minor"),
-)
+FILE: Final = Argument("file", "FILE", "a .csv, .tsv, .xlsx, .json, .jsonl or .parquet file, or - for stdin", takes_file=True)  # fmt: skip
+READ_FORMATS: Final = (*FILE_FORMATS, "xlsx")
+FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
+    Flag("--format", "csv, jsonl, parquet or xlsx (default: by the name of the file)", "FORMAT", one_of(READ_FORMATS), offers=READ_FORMATS),
+    Flag("--sheet", "the sheet of a workbook that has several", "NAME"),
+    Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding),
+    Flag("--column", "read the column with this heading as another one, such as Employee=to; may be repeated", "HEADING=COLUMN", parse_heading, collect=to_headings),
+    Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default=""),
+    Flag("--decimal-mark", "what stands before the decimals of amounts, . or , (decides 1.250)", "MARK", one_of((".", ","))),
+    Flag("--units", "what the amounts count: major (1250 is 1250.00) or minor (1250 is 12.50)", "UNITS", one_of(("major", "minor")), offers=("major", "minor")),
+)  # fmt: skip
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction).
 Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON lines have amounts in minor units:
 {"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
 and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
-Parquet files need the extra bank-cluster[parquet], and --units if their amounts are whole numbers or floats.
+Workbooks need the extra bank-cluster[xlsx], and Parquet files bank-cluster[parquet].
 
 An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
@@ -198,7 +191,7 @@ COMMANDS: Final = (
     Command(
         ("account", "import"), "open the accounts of a file", "bankctl.commands.account_import:import_accounts",
         ("account import accounts.csv --dry-run", "account import - --format jsonl < accounts.jsonl"), (FILE,),
-        (FILE_FORMAT, ENCODING, IGNORE, DECIMAL_MARK, UNITS, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
+        (*FILE_FLAGS, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
         ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts:show",
@@ -347,12 +340,9 @@ COMMANDS: Final = (
         ("batch payments.csv", "batch - --format jsonl -o csv < payments.jsonl"),
         (FILE,),
         (
-            FILE_FORMAT,
+            *FILE_FLAGS,
+            Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
             Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
-            ENCODING,
-            IGNORE,
-            DECIMAL_MARK,
-            UNITS,
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

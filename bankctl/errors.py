@@ -19,6 +19,7 @@ from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
 from bankd.units import format_money
 
 NOTHING_CHANGED: Final = "nothing was changed"
+EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that each brings
 
 
 @attrs.frozen
@@ -78,14 +79,14 @@ def usage(message: str, hint: str = "see bankctl --help") -> CommandFailed:
 
 
 @contextmanager
-def needing_pyarrow(what: str) -> Iterator[None]:
-    """Surround the imports of what needs the extra `parquet`. Raises CommandFailed (usage) if that is missing."""
+def needing_extra(extra: str, what: str) -> Iterator[None]:
+    """Surround the imports of what needs an extra. Raises CommandFailed (usage) if that is missing."""
     try:
         yield
     except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] != "pyarrow":
+        if (error.name or "").partition(".")[0] != EXTRAS[extra]:
             raise
-        raise usage(f"{what} needs the package pyarrow", "pip install 'bank-cluster[parquet]'") from None
+        raise usage(f"{what} needs the package {EXTRAS[extra]}", f"pip install 'bank-cluster[{extra}]'") from None
 
 
 # From the special to the general: the first class that fits gives the code.

@@ -133,6 +133,23 @@ def parse_columns(text: str) -> tuple[str, ...]:
     return tuple(to_key(name) for name in text.split(",") if name)
 
 
+def parse_heading(text: str) -> tuple[str, str]:
+    """A heading of a file and the column that it means, as in Employee=to."""
+    from bankctl.batch.layout import to_key
+
+    heading, _, column = map(to_key, text.rpartition("="))
+    if not heading or not column:
+        raise ValueError(f"{text!r} is not a heading and a column: write it as Employee=to")
+    return heading, column
+
+
+def to_headings(pairs: list[tuple[str, str]]) -> dict[str, str]:
+    columns = dict(pairs)
+    if twice := [heading for heading, column in pairs if columns[heading] != column]:
+        raise ValueError(f"the heading {twice[0]!r} is given two meanings")
+    return columns
+
+
 def check_amount(text: str) -> str:
     """An amount to move. It stays a text until its currency is known."""
     return _in_some_currency(text, parse_amount)

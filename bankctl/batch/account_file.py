@@ -22,22 +22,22 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.batch.account_lists import SETTINGS, Record, account_records, is_written_by_bankctl
+from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_records, layout_of
 from bankctl.batch.amounts import Amounts, name_of
-from bankctl.batch.layout import tidy, words
-from bankctl.batch.payment import BatchInvalid, Fault
-from bankctl.batch.reader import read_content, to_labels, to_text
-from bankctl.batch.reading import WITH_DECIMALS, Reading
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, tidy, words
+from bankctl.batch.reader import to_labels, to_text
+from bankctl.batch.reading import Reading
+from bankctl.batch.source.numbers import integer_text
+from bankctl.batch.source.table import Source, Table
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
+from bankd.shell import shell_word
 from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, AccountState, Currency, frozen
 
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
 REMEMBERED_CELLS: Final = 1024  # most files have few different settings, and each is read only once
 
-_TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b.*", re.IGNORECASE)
-_AMOUNTS: Final = ("initial_balance", "floor", "ceiling")
 _NO_BOUND: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
 
 Currencies = Callable[[], Sequence[Currency]]  # all that the bank has, the default one first
@@ -115,37 +115,29 @@ class NewAccount:
         return f"{self.id_prefix}import-{sha256(row.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
-def read_accounts(
-    content: bytes,
-    file_format: str,
-    *,
-    code_page: str | None = None,
-    ignored: Collection[str] = (),
-    decimal_mark: str = "",
-    currencies: Currencies = lambda: (DEFAULT_CURRENCY,),
-) -> list[NewAccount]:
+def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURRENCY,)) -> list[NewAccount]:
     """Return all accounts of the file. `currencies` is called only if the file names a currency or has settings.
 
     Raises:
       BatchInvalid: with every fault that was found.
     """
-    read = partial(_read_text, file_format, ignored, decimal_mark, cache(currencies))
-    return read_content(content, code_page, read, lambda row: (row.account + row.settings.labels).isascii())
+    read = partial(_read_table, cache(currencies))
+    return source.read(read, lambda row: (row.account + row.settings.labels).isascii())
 
 
-def _read_text(
-    file_format: str, ignored: Collection[str], mark: str, currencies: Currencies, text: str
-) -> list[NewAccount]:
-    is_csv, has_decimals = file_format == "csv", file_format in WITH_DECIMALS
-    reading = Reading(is_csv, is_exact=is_written_by_bankctl(text, is_csv=is_csv), has_decimals=has_decimals)
-    records = partial(account_records, text, reading, ignored)
+def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
+    source, layout = table.source, layout_of(table)
+    if layout.is_record:
+        table.require_units(layout)
+    reading = Reading(source.is_csv, is_exact=layout.is_record, has_decimals=source.has_decimals)
+    records = partial(account_records, table, layout, reading)
 
     def amount_cells() -> Iterator[str]:
-        return (str(one[name]) for _, one in records() if isinstance(one, dict) for name in _AMOUNTS if name in one)
+        found = (record for _, record in records() if isinstance(record, dict))
+        return (str(record[name]) for record in found for name in ACCOUNTS.amounts if name in record)
 
-    reader = _RowReader(
-        reading, reading.former(text), Amounts(amount_cells, stated=mark, is_exact=reading.is_exact), currencies
-    )
+    amounts = Amounts(amount_cells, stated=source.mark, is_exact=reading.is_exact)
+    reader = _RowReader(reading, reading.former(table.text), amounts, currencies)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
     ends_with_account = False  # the last row says when it was opened, so it is no total, whatever its name
@@ -212,7 +204,7 @@ class _RowReader:
     def _currency(self, record: Record) -> Currency:
         code, currencies = tidy(to_text("currency", record.get("currency", ""))).upper(), self._currencies()
         currency = next((one for one in currencies if one.code == code), None) if code else currencies[0]
-        exponent = str(record.get("exponent", ""))
+        exponent = integer_text(record.get("exponent", ""))
         if currency is None:
             raise ValueError(
                 f"currency: the bank has no currency {code!r} ({_how_to_add(code, exponent, currencies[0])})"
@@ -245,10 +237,10 @@ class _RowReader:
 
 def _how_to_add(code: str, exponent: str, default: Currency) -> str:
     """The default currency comes first, because a code that was added as another one can never become its code."""
-    add = f"add it: bankctl currency add {code} --exponent {exponent or 'DECIMALS'}"
+    add = f"add it: bankctl currency add {shell_word(code)} --exponent {shell_word(exponent or 'DECIMALS')}"
     if default.code or exponent not in ("", str(default.exponent)):
         return add
-    return f"if it is the default currency, name it: bankctl currency add {code} --default; otherwise {add}"
+    return f"if it is the default currency, name it: bankctl currency add {shell_word(code)} --default; otherwise {add}"
 
 
 def _json_amount(cell: object, is_signed: bool) -> int:
@@ -283,8 +275,8 @@ def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
 
 def _total(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     total = sum(row.initial_balance for row in rows)
-    if rows and 0 < rows[-1].initial_balance * 2 == total and _TOTAL.fullmatch(rows[-1].account):
-        yield Fault(rows[-1].line, f"account: {rows[-1].account!r} is the total of the other rows (delete this row)")
+    if rows and 0 < rows[-1].initial_balance * 2 == total and TOTAL.match(rows[-1].account):
+        yield Fault(rows[-1].line, f"account: {rows[-1].account!r} {TOTAL_ADVICE}")
 
 
 def _repeated(rows: Sequence[NewAccount]) -> Iterator[Fault]:

@@ -6,17 +6,16 @@ opening balances, and with the settings that they had when the file was written.
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
 
 from bankctl.batch.cells import read_labels
-from bankctl.batch.csv_file import column_names, csv_records
-from bankctl.batch.json_file import json_records
 from bankctl.batch.layout import Layout
 from bankctl.batch.payment import RECORDED
 from bankctl.batch.reading import Reading
+from bankctl.batch.source.table import Table
 from bankd.core.velocity import NO_LIMITS
 from bankd.types import LegKind, TransferStatus
 
@@ -24,7 +23,7 @@ SETTINGS: Final = ("floor", "ceiling", "state", "labels")
 ACCOUNTS: Final = Layout(
     ("account", "initial_balance", "currency", *SETTINGS),
     ("account",),
-    "initial_balance",
+    ("initial_balance", "floor", "ceiling"),
     "an account",
     "call the column with the opening balances initial_balance",
 )
@@ -43,7 +42,10 @@ LISTING: Final = attrs.evolve(
         "incoming",
         "velocity",
     ),
+    amounts=(*ACCOUNTS.amounts, "balance"),
+    is_record=True,
 )
+EXPORT: Final = attrs.evolve(RECORDED, amounts=("amount", "floor", "ceiling"))
 OPENED: Final = "account opened"  # in the column `change` of an export
 OTHER_BALANCES: Final = (
     "balance: accounts get their initial_balance, and this one has another balance now "
@@ -61,19 +63,20 @@ Record = dict[str, object]  # the cells of a row that are not empty, by column
 Records = Iterator[tuple[int, Record | ValueError]]  # each with its line, or what is wrong with that line
 
 
-def is_written_by_bankctl(text: str, *, is_csv: bool) -> bool:
-    is_listing = LISTED in column_names(text, ACCOUNTS) if is_csv else _JSON_LISTED.search(text) is not None
-    return is_listing or _is_export(text, is_csv=is_csv)
+def layout_of(table: Table) -> Layout:
+    """Return EXPORT or LISTING if bankctl wrote the file, and otherwise ACCOUNTS."""
+    text, is_csv = table.text, table.source.is_csv
+    if (OPENED in text and "change" in table.keys(EXPORT)) if is_csv else _JSON_EXPORTED.search(text):
+        return EXPORT
+    is_listing = LISTED in table.keys(ACCOUNTS) if is_csv else _JSON_LISTED.search(text)
+    return LISTING if is_listing else ACCOUNTS
 
 
-def account_records(text: str, reading: Reading, ignored: Collection[str]) -> Records:
+def account_records(table: Table, layout: Layout, reading: Reading) -> Records:
     """Yield the record of each account, with the columns of LISTING that are not ignored."""
-    if not reading.is_exact:
-        records = _records(text, ACCOUNTS, reading, ignored)
-    elif _is_export(text, is_csv=reading.is_csv):
-        records = _exported(_records(text, RECORDED, reading, ignored), reading)
-    else:
-        records = _records(text, LISTING, reading, ignored)
+    ignored, records = table.source.naming.ignored, _records(table, layout)
+    if layout is EXPORT:
+        records = _exported(records, reading)
     skipped = set(ignored) - {"account", "created_at"} | ({"exponent"} if "currency" in ignored else set())
     has_told = "initial_balance" in ignored
     for line, record in records:
@@ -88,14 +91,8 @@ def account_records(text: str, reading: Reading, ignored: Collection[str]) -> Re
         yield line, record
 
 
-def _is_export(text: str, *, is_csv: bool) -> bool:
-    if not is_csv:
-        return _JSON_EXPORTED.search(text) is not None
-    return OPENED in text and "change" in column_names(text, RECORDED)
-
-
-def _records(text: str, layout: Layout, reading: Reading, ignored: Collection[str]) -> Records:
-    for line, cells in (csv_records if reading.is_csv else json_records)(text, layout, ignored):
+def _records(table: Table, layout: Layout) -> Records:
+    for line, cells in table.records(layout):
         if isinstance(cells, ValueError):
             yield line, cells
         else:

@@ -26,8 +26,8 @@ from typing import Any, Final, NoReturn, Protocol
 import attrs
 
 from bankctl.batch.amounts import hundredths
-from bankctl.batch.layout import words
-from bankctl.batch.payment import BatchInvalid, Fault, Payment
+from bankctl.batch.layout import BatchInvalid, Fault, words
+from bankctl.batch.payment import Payment
 from bankctl.batch.transactions import groups_of
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer

@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.layout import words
-from bankctl.batch.payment import BatchInvalid, Fault, Payment
+from bankctl.batch.layout import BatchInvalid, Fault, words
+from bankctl.batch.payment import Payment
+from bankd.shell import shell_word
 from bankd.types import DEFAULT_CURRENCY, Currency
 
 Accounts = Callable[[Payment], tuple[str, str]]  # the source and the target, as the ledger calls them
@@ -68,9 +69,8 @@ def currency_of(
 def amount_in(row: Payment, currency: Currency, *, has_decimals: bool) -> int:
     """Raises ValueError: the row names another currency, or its amount does not fit this one."""
     if row.named_currency not in ("", currency.code):
-        advice = (
-            "" if currency.code else f" (name it: bankctl currency add {row.named_currency} --exponent 2 --default)"
-        )
+        add = f"bankctl currency add {shell_word(row.named_currency)} --exponent 2 --default"
+        advice = "" if currency.code else f" (name it: {add})"
         raise ValueError(f"currency: {row.named_currency} is not the account's currency, {name_of(currency)}{advice}")
     if row.is_recorded and not row.named_currency and not currency.is_default:
         # An older bankctl shows 5000 yen as 50.00.

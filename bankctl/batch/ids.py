@@ -31,8 +31,8 @@ import attrs
 
 from bankctl.batch.computed_ids import HASH_DIGITS, Records, choose_ids, former_payments
 from bankctl.batch.currencies import Accounts
-from bankctl.batch.layout import tidy
-from bankctl.batch.payment import AS_WRITTEN, BatchInvalid, Fault, Payment
+from bankctl.batch.layout import BatchInvalid, Fault, tidy
+from bankctl.batch.payment import AS_WRITTEN, Payment
 from bankd.client import Transfer, TransferRequest
 from bankd.core.columns import Values
 from bankd.types import TransferStatus

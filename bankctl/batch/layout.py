@@ -5,17 +5,39 @@ which Unicode writes "é" come from keyboards, web pages and spreadsheets, and t
 the same.
 """
 
-from collections.abc import Collection, Sequence
+import re
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 from unicodedata import normalize
 
 import attrs
+
+from bankd.shell import shell_word
 
 Cells = Sequence[object]  # what a row holds of each column of its layout, as it stands in the file
 
 _SPACES: Final = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
 _INVISIBLE: Final = "\u00ad\u200b\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2060\u2066\u2067\u2068\u2069\ufeff"
 _AS_MEANT: Final = {**dict.fromkeys(map(ord, _SPACES), " "), **dict.fromkeys(map(ord, _INVISIBLE))}
+_ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|payout|end_?to_?end)_?)?(?:id|uuid)")
+
+TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
+TOTAL_ADVICE: Final = "is the total of the other rows (delete this row)"
+
+
+@attrs.frozen
+class Fault:
+    line: int
+    sentence: str
+
+
+class BatchInvalid(Exception):
+    """The file cannot be sent. Nothing has happened yet. A `warning` is about correcting the file."""
+
+    def __init__(self, faults: list[Fault]) -> None:
+        super().__init__(f"{len(faults)} faults")
+        self.faults = faults
+        self.warning = ""
 
 
 @attrs.frozen
@@ -24,10 +46,31 @@ class Layout:
 
     columns: tuple[str, ...]
     required: tuple[str, ...]
-    money: str  # the column with amounts
+    amounts: tuple[str, ...]  # the columns with money, the main one first
     item: str  # what a row is, as in "a payment"
     advice: str = ""  # what an unknown column may have been meant for
-    has_recorded_ids: bool = False  # then an id may be nothing but spaces
+    is_record: bool = False  # bankctl wrote the file, so its rows have ids, which may be nothing but spaces
+
+
+@attrs.frozen
+class Naming:
+    """What the user says about the columns of a file."""
+
+    ignored: Collection[str] = ()
+    renamed: Mapping[str, str] = attrs.Factory(dict)  # the column that a heading means, by the heading's key
+    supplied: Mapping[str, str] = attrs.Factory(dict)  # the value of all rows in a column that the file may lack
+
+    def key(self, heading: str) -> str:
+        """Return the column that a heading means."""
+        key = to_key(heading)
+        return self.renamed.get(key, key)
+
+    def missing(self, keys: Collection[str], layout: Layout) -> list[str]:
+        """Return the required columns that a file with these keys lacks."""
+        return [column for column in layout.required if column not in keys and column not in self.supplied]
+
+
+AS_NAMED: Final = Naming()
 
 
 def tidy(text: str) -> str:
@@ -45,15 +88,29 @@ def to_key(heading: str) -> str:
 
 
 def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collection[str]) -> str | None:
-    """What is wrong with these names of columns."""
+    """Return what is wrong with these names of columns.
+
+    A file without its ids pays all rows again once it is edited. So the advice never is to drop what may be the ids.
+    """
     if twice := next((key for key in keys if keys.count(key) > 1), None):
         return f"{twice} appears twice"
     unknown = [key for key in keys if key not in layout.columns and key not in ignored]
     if not unknown:
         return None
+    advice = f"{layout.advice}; otherwise " if layout.advice and layout.amounts[0] not in keys else ""
+    if "tx_id" in layout.columns and "tx_id" not in keys:
+        if key := next(filter(_ID_HEADING.fullmatch, unknown), None):
+            return f"unknown column {key!r} (to use these ids, call it tx_id, or add --column {key}=tx_id)"
+        advice = "if a column has the ids of the payments, call it tx_id; otherwise "
     columns = "column" if len(unknown) == 1 else "columns"
-    advice = f"{layout.advice}; otherwise " if layout.advice and layout.money not in keys else ""
-    return f"unknown {columns} {', '.join(map(repr, unknown))} ({advice}delete, or add --ignore {','.join(unknown)})"
+    names = ", ".join(map(repr, unknown))
+    return f"unknown {columns} {names} ({advice}delete, or add --ignore {shell_word(','.join(unknown))})"
+
+
+def how_to_name(missing: Sequence[str]) -> str:
+    """Return advice for a file that lacks these required columns."""
+    payer = ", or name the account that pays all rows with --from ACCOUNT" if "from" in missing else ""
+    return f"map a heading with --column HEADING={missing[-1]}{payer}"
 
 
 def words(names: Sequence[str]) -> str:

@@ -21,7 +21,7 @@ REQUIRED: Final = ("from", "to", "amount")
 AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Kind.CODE)  # sent as the file has them
 DETAILS: Final = ("currency", "value_date", "labels", "transaction")
 COLUMNS: Final = (*REQUIRED, "tx_id", *(column.name for column in AS_WRITTEN), *DETAILS)
-PAYMENTS: Final = Layout(COLUMNS, REQUIRED, "amount", "a payment")
+PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment")
 # What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
 RECORDED: Final = Layout(
@@ -34,25 +34,10 @@ RECORDED: Final = Layout(
         *(one.name for one in OF_LEGS if one.name not in DETAILS),
     ),
     REQUIRED,
-    "amount",
+    ("amount",),
     "a change",
-    has_recorded_ids=True,
+    is_record=True,
 )
-
-
-@attrs.frozen
-class Fault:
-    line: int
-    sentence: str
-
-
-class BatchInvalid(Exception):
-    """The file cannot be sent. Nothing has happened yet. A `warning` is about correcting the file."""
-
-    def __init__(self, faults: list[Fault]) -> None:
-        super().__init__(f"{len(faults)} faults")
-        self.faults = faults
-        self.warning = ""
 
 
 @attrs.frozen

@@ -14,7 +14,8 @@ from bankctl.batch import tally
 from bankctl.batch.computed_ids import EitherPrefix, Ids, first_without_id, former_payments
 from bankctl.batch.currencies import Currencies, set_currencies
 from bankctl.batch.ids import Ledger, find_accounts, request_of, requests_for, written_values
-from bankctl.batch.payment import BatchInvalid, Payment
+from bankctl.batch.layout import BatchInvalid
+from bankctl.batch.payment import Payment
 from bankctl.batch.transactions import groups_of
 from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
 from bankd.core.labels import unpack_labels

@@ -9,21 +9,19 @@ checked later, in `currencies`.
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
 payments, or a fault. A value that has two possible meanings is a fault.
 
-Limits: a file has at most FILE_BYTES_MAX. It is held in memory, which takes about 800 bytes for each row.
+Limits: the file is held in memory, which takes about 800 bytes for each row.
 """
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 import attrs
 
 from bankctl.batch.amounts import Amounts, Written, hundredths
 from bankctl.batch.cells import read_date, read_labels
-from bankctl.batch.csv_file import csv_records, find_header, find_split_thousands
-from bankctl.batch.json_file import json_records
-from bankctl.batch.layout import Cells, Layout, tidy, to_key
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault, tidy
 from bankctl.batch.payment import (
     AS_WRITTEN,
     COLUMNS,
@@ -36,106 +34,55 @@ from bankctl.batch.payment import (
     fault_of,
     labels_fault,
 )
-from bankctl.batch.payment import BatchInvalid as BatchInvalid
-from bankctl.batch.payment import Fault as Fault
-from bankctl.batch.reading import WITH_DECIMALS, Reading
+from bankctl.batch.reading import Reading
 from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of
+from bankctl.batch.source.csv_file import find_split_thousands
+from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
 from bankd.client.core.transfers import columns_of
 from bankd.core.columns import NO_VALUES, Column, Kind
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import ids_well_formed, rows_well_formed
 from bankd.money_text import parse_amount
-from bankd.textfile import MARKS, NotText, decode
 from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
-T = TypeVar("T")
-
-FILE_BYTES_MAX: Final = 512 * 1024 * 1024  # ten million payments
 CHECKED_ROWS: Final = 8192  # in one step
-_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
+# What databases, spreadsheets and programming languages write in place of a value.
+_NO_VALUE: Final = frozenset(
+    {"null", "(null)", "\\n", "nan", "na", "<na>", "n/a", "#n/a", "none", "nil", "undefined", "-"}
+)
 _ORDINARY_AMOUNT: Final = re.compile(r"[0-9]{1,16}(?:[.,][0-9]{1,2})?")
 _FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
 
 
-def read_batch(
-    content: bytes,
-    file_format: str,
-    *,
-    code_page: str | None = None,
-    ignored: Collection[str] = (),
-    decimal_mark: str = "",
-) -> list[Payment]:
+def read_batch(source: Source) -> list[Payment]:
     """Return all payments of the file.
-
-    `code_page` is the encoding of a file that is not Unicode. `ignored` names the columns to skip. `decimal_mark` is
-    the one that the user stated.
 
     Raises:
       BatchInvalid: with every fault that was found.
     """
-    return read_content(content, code_page, lambda text: read_text(text, file_format, ignored, decimal_mark), is_ascii)
+    return source.read(read_payments, is_ascii)
 
 
-def read_content(
-    content: bytes, code_page: str | None, read: Callable[[str], list[T]], is_ascii: Callable[[T], bool]
-) -> list[T]:
-    """Decode the file, and return the rows that `read` finds in it. Raises BatchInvalid.
-
-    A file in an unknown encoding is accepted if `is_ascii` is true for all its rows.
-    """
-    try:
-        return read(decode(content, code_page))
-    except NotText as error:
-        hint = "save it as UTF-8, or name its encoding, as in --encoding cp1252"
-        unreadable = BatchInvalid([Fault(error.line, f"column {error.column}: {error} ({hint})")])
-    try:  # what those bytes mean does not matter where they stand in a title or in a column to pass over
-        rows = read(content.decode("cp1252", errors="replace"))
-    except BatchInvalid:
-        raise unreadable from None
-    if not all(map(is_ascii, rows)):
-        raise unreadable
-    return rows
-
-
-def ignored_options(
-    content: bytes, file_format: str, layout: Layout, code_page: str | None, ignored: Collection[str]
-) -> Iterator[str]:
-    """Yield a sentence for each part of --encoding and --ignore that had no effect on a file that was read."""
-    if code_page and content.startswith(tuple(mark for mark, _ in MARKS)):
-        yield "--encoding is ignored: the file begins with a byte order mark, which names its encoding"
-    if not ignored:
-        return
-    try:
-        text = decode(content, code_page)
-    except NotText:
-        text = content.decode("cp1252", errors="replace")  # as in `read_content`
-    keys = find_header(text, layout).keys if file_format == "csv" else [*map(to_key, set(_JSON_KEY.findall(text)))]
-    for name in ignored:
-        if name in layout.required:
-            yield f"--ignore {name} has no effect: {layout.item} needs this column"
-        elif name not in keys:
-            yield f"--ignore {name} has no effect: the file has no such column"
-
-
-def read_text(text: str, file_format: str, ignored: Collection[str], decimal_mark: str) -> list[Payment]:
+def read_payments(table: Table) -> list[Payment]:
     """Raises BatchInvalid."""
-    is_csv = file_format == "csv"
-    records = csv_records if is_csv else json_records
-    is_recorded = has_records(text, is_csv=is_csv)
+    source, ignored = table.source, table.source.naming.ignored
+    is_recorded = has_records(table)
     deciding = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
     if needed := next((name for name in ignored if name in deciding), None):
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout = RECORDED if is_recorded else PAYMENTS
-    reading = Reading(is_csv, is_exact=is_recorded, has_decimals=file_format in WITH_DECIMALS)
-    former = reading.former(text)
-    amounts = Amounts(lambda: amount_cells(records(text, layout, ignored)), stated=decimal_mark, is_exact=is_recorded)
+    if is_recorded or (source.is_csv and "exponent" in ignored):  # The latter is a Parquet export, saved as CSV.
+        table.require_units(layout)
+    reading = Reading(source.is_csv, is_exact=is_recorded, has_decimals=source.has_decimals)
+    former = reading.former(table.text)
+    amounts = Amounts(lambda: amount_cells(table.records(layout)), stated=source.mark, is_exact=is_recorded)
     skipped = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
     unpaid_ids: set[str] = set()
-    for line, cells in records(text, layout, ignored):
+    for line, cells in table.records(layout):
         try:
             if isinstance(cells, ValueError):
                 raise cells
@@ -155,12 +102,24 @@ def read_text(text: str, file_format: str, ignored: Collection[str], decimal_mar
     if is_recorded and not faults:  # a faulty row may be the leg that is lacking
         faults += incomplete(payments, unpaid_ids)
     faults += number_legs(payments)
-    faults += check(payments)
+    total = None if is_recorded else find_total(payments, has_payer="from" in source.naming.supplied)
+    faults += [total, *check(payments[:-1])] if total else check(payments)
     if faults:
         raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line))
-    if is_csv and (doubt := find_split_thousands(text, layout)):
+    if source.is_csv and (doubt := find_split_thousands(table.text, layout, source.naming)):
         return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
     return payments
+
+
+def find_total(payments: Sequence[Payment], *, has_payer: bool) -> Fault | None:
+    """Return a fault if the last row is the sum of the others. `has_payer` says that a flag supplies its `from`."""
+    if len(payments) < 2:
+        return None
+    last, is_label = payments[-1], TOTAL.match if has_payer else TOTAL.fullmatch
+    if last.source and last.target and not is_label(last.target):
+        return None
+    is_sum = last.amount * 2 == sum(row.amount for row in payments)
+    return Fault(last.line, f"amount: {TOTAL_ADVICE}") if is_sum else None
 
 
 def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
@@ -195,6 +154,8 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     meant = (reading.account(source), reading.account(target), reading.value(tx_id))
     if reading.is_exact:  # its accounts have no second meaning
         source, target = meant[:2]
+    else:
+        require_value("tx_id", meant[2])
     typed = None if meant == (source, target, tx_id) else Typed(source, target, tx_id)
     optional = {
         column.name: value
@@ -218,6 +179,16 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
         written,
         *details,
     )
+
+
+def require_value(column: str, text: str) -> None:
+    """Raise ValueError for a word such as NULL.
+
+    As an id it would stop the next payment that has it. It is not read as an empty cell either: an earlier bankctl took
+    it for an id, and the computed ids of the other rows depend on it.
+    """
+    if text.lower() in _NO_VALUE:
+        raise ValueError(f"{column}: {text!r} is what a tool writes for no value (leave the cell empty)")
 
 
 def to_details(cells: Cells, reading: Reading) -> tuple[str, str, str, str]:
@@ -247,6 +218,8 @@ def to_labels(cell: object, reading: Reading) -> str:
 def to_group(cell: object, reading: Reading) -> str:
     """In JSON, transactions may be numbered with numbers."""
     value = reading.value(str(cell) if type(cell) is int else to_text("transaction", cell))
+    if not reading.is_exact:
+        require_value("transaction", value)
     if value and not ids_well_formed((value,)):
         raise ValueError(f"transaction: must be at most {ID_BYTES_MAX} bytes of UTF-8 without control characters")
     return value
@@ -267,7 +240,10 @@ def with_former(payment: Payment, cells: Cells, reading: Reading, amounts: Amoun
 def to_value(column: Column, cell: object, reading: Reading) -> str | int:
     """Return the value in a cell of an optional column. A number may be written as text, as in our own JSON."""
     if column.kind is not Kind.NUMBER:
-        return reading.value(to_text(column.name, cell))
+        text = reading.value(to_text(column.name, cell))
+        if column.name == "reverses" and not reading.is_exact:
+            require_value(column.name, text)
+        return text
     if not re.fullmatch("[0-9]{0,19}", digits := tidy(str(cell))):
         raise ValueError(f"{column.name}: must be a whole number from 0 to {column.limit}, not {json.dumps(cell)}")
     return int(digits or 0)
@@ -327,7 +303,7 @@ def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
             is_shared = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
             if first is not payment and not is_shared:
                 place = f"payment {first.number}" if first.line == payment.line else f"line {first.line}"
-                yield Fault(
-                    payment.line, f"tx_id: {tx_id!r} is already the id of {place}, and each transfer needs its own"
-                )
+                is_copy = (first.source, first.target, first.amount) == (payment.source, payment.target, payment.amount)
+                advice = "which has the same payment (delete one)" if is_copy else "and each transfer needs its own"
+                yield Fault(payment.line, f"tx_id: {tx_id!r} is already the id of {place}, {advice}")
                 break

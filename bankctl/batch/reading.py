@@ -7,16 +7,11 @@ Each reading has a former one: that of the first builds of 0.2.0, which kept the
 accounts of every file. What they sent is on record in that form, and must not take effect again.
 """
 
-from typing import Final
-
 import attrs
 
 from bankctl.batch.layout import tidy
 from bankctl.printing.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 from bankd.core.ledger.validation import SYSTEM_PREFIX
-
-DECIMAL_JSON: Final = "decimal-jsonl"  # a format: JSON lines whose amounts are as in CSV, made from a Parquet file
-WITH_DECIMALS: Final = ("csv", DECIMAL_JSON)  # the other formats have minor units
 
 
 @attrs.frozen

@@ -13,9 +13,10 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.csv_file import column_names
-from bankctl.batch.layout import Cells
-from bankctl.batch.payment import RECORD_ONLY, RECORDED, Fault, Payment
+from bankctl.batch.layout import Cells, Fault
+from bankctl.batch.payment import RECORD_ONLY, RECORDED, Payment
+from bankctl.batch.source.numbers import integer_text
+from bankctl.batch.source.table import Table
 from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
 
 RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
@@ -32,14 +33,15 @@ _OUTCOMES: Final = [status.name for status in TransferStatus if status is not Tr
 Record = Mapping[str, object]  # the cells of a row of RECORDED that are not empty
 
 
-def has_records(text: str, *, is_csv: bool) -> bool:
+def has_records(table: Table) -> bool:
     """Whether the file has what the ledger recorded, also if a line was put above it or columns were removed.
 
     Files of payments can have a `status` too, with other words in it.
     """
-    if not is_csv:
+    text = table.text
+    if not table.source.is_csv:
         return _JSON_RECORD.search(text) is not None
-    found = set(column_names(text, RECORDED)).intersection(RECORD_ONLY)
+    found = set(table.keys(RECORDED)).intersection(RECORD_ONLY)
     return (
         len(found) >= RECORDED_COLUMNS_MIN
         or ("status" in found and "COMMITTED_" in text)
@@ -82,7 +84,7 @@ def as_recorded(payment: Payment, record: Record, *, keeps_transactions: bool) -
 
 
 def to_count(record: Record, column: str, limit: int) -> int:
-    digits = str(record.get(column, ""))
+    digits = integer_text(record.get(column, ""))
     if not re.fullmatch("[0-9]{1,4}", digits) or int(digits) > limit:
         raise ValueError(f"{column}: must be a whole number up to {limit}, not {digits!r} ({WRITE_AGAIN})")
     return int(digits)

@@ -5,15 +5,15 @@ its row. If the file has currencies or settings, the accounts that exist are com
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Final, Unpack
 
 import attrs
 
 from bankctl.batch.account_file import NewAccount, read_accounts
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS
 from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, transaction_of
-from bankctl.batch.payment import BatchInvalid
-from bankctl.batch.source.loading import read_source, refuse_file
+from bankctl.batch.layout import BatchInvalid
+from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
 from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.dry_run import AsOf, choose_index, head_of, warn_of
@@ -47,30 +47,14 @@ COLUMNS: Final = (
 )
 
 
-def import_accounts(
-    context: CommandContext,
-    *,
-    file: str,
-    format: str | None,
-    encoding: str | None,
-    ignore: tuple[str, ...],
-    decimal_mark: str | None,
-    units: str | None,
-    dry_run: bool,
-) -> Exit:
-    source = read_source(context, file, format, ACCOUNTS, encoding, ignore, decimal_mark, units)
+def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flags: Unpack[FileFlags]) -> Exit:
+    source = read_source(context, file, ACCOUNTS, flags)
     try:
-        accounts = read_accounts(
-            source.content,
-            source.form,
-            code_page=source.encoding,
-            ignored=ignore,
-            decimal_mark=source.mark,
-            currencies=Lookups(context).currencies,
-        )
+        accounts = read_accounts(source, Lookups(context).currencies)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
-    source.warn_of_options(context, ACCOUNTS, ignore)
+    for sentence in source.ignored_options(ACCOUNTS):
+        context.printer.warn(sentence)
     del source
     if id_prefix := context.id_prefix:
         accounts = [attrs.evolve(row, id_prefix=id_prefix) for row in accounts]

@@ -6,17 +6,20 @@ file again continues where it stopped, because every row keeps its id. The exit 
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from typing import Unpack
+
+import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, EitherPrefix, refuse_ignored_columns
-from bankctl.batch.payment import PAYMENTS, BatchInvalid, Payment
+from bankctl.batch.layout import BatchInvalid
+from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.reader import read_batch
-from bankctl.batch.reading import WITH_DECIMALS
 from bankctl.batch.recorded import capture_warning, split_warning
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
-from bankctl.batch.source.loading import read_source, refuse_file
+from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
+from bankctl.batch.source.table import Source
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Reached, usage
@@ -24,6 +27,7 @@ from bankctl.lookups import Lookups
 from bankctl.printing.output import Listing
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Exit, Unavailable
+from bankd.shell import shell_word
 from bankd.types import ReadMode
 
 
@@ -31,28 +35,25 @@ def batch(
     context: CommandContext,
     *,
     file: str,
-    format: str | None,
+    from_: str | None,
     run: str | None,
-    encoding: str | None,
-    ignore: tuple[str, ...],
-    decimal_mark: str | None,
-    units: str | None,
     dry_run: bool,
     read: ReadMode,
+    **flags: Unpack[FileFlags],
 ) -> Exit:
-    source = read_source(context, file, format, PAYMENTS, encoding, ignore, decimal_mark, units)
-    read_content = partial(read_batch, source.content, source.form, code_page=source.encoding, decimal_mark=source.mark)
+    source = read_source(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
 
     def plan_with(ledger: Lookups) -> Plan:
-        fuller = with_ignored(lambda ignored: read_content(ignored=ignored), ignore)
+        fuller = with_ignored(source)
         refuse_ignored_columns(payments, fuller, run, EitherPrefix(ledger, context.id_prefix))
-        has_decimals = source.form in WITH_DECIMALS
+        has_decimals = source.has_decimals
         return make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
 
     try:
-        payments = read_content(ignored=ignore)
-        source.warn_of_options(context, PAYMENTS, ignore)
-        if "transaction" not in ignore and (warning := split_warning(payments)):
+        payments = read_batch(source)
+        for sentence in source.ignored_options(PAYMENTS):
+            context.printer.warn(sentence)
+        if "transaction" not in flags["ignore"] and (warning := split_warning(payments)):
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
@@ -84,15 +85,15 @@ def batch(
     return code
 
 
-def with_ignored(
-    read: Callable[[Sequence[str]], list[Payment]], ignore: Sequence[str]
-) -> dict[tuple[str, ...], list[Payment]]:
+def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
     """Read the file with the ignored columns that change its ids: with all of them, and with its transactions alone."""
+    ignore = source.naming.ignored
     hashed = tuple(name for name in HASHED if name in ignore)
     fuller = {}
     for columns in filter(None, dict.fromkeys([hashed, tuple({"transaction"}.intersection(hashed))])):
         with suppress(BatchInvalid):  # so it was never sent
-            fuller[columns] = read([name for name in ignore if name not in columns])
+            naming = attrs.evolve(source.naming, ignored=[name for name in ignore if name not in columns])
+            fuller[columns] = read_batch(attrs.evolve(source, naming=naming))
     return fuller
 
 
@@ -123,7 +124,7 @@ def prepare(
 
 def how_to_go_on(run: str | None, id_prefix: str) -> str:
     """Without the name of its run, or its id prefix, the file would have other ids, and pay everything again."""
-    flags = " and ".join(filter(None, [run and f"--run {run}", id_prefix and "the same id prefix"]))
+    flags = " and ".join(filter(None, [run and f"--run {shell_word(run)}", id_prefix and "the same id prefix"]))
     return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
 
 

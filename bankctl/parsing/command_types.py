@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from keyword import iskeyword
 from typing import Any
 
 import attrs
@@ -51,8 +52,9 @@ class Flag:
 
     @property
     def name(self) -> str:
-        """The parameter of the command's function."""
-        return self.word.removeprefix("--").replace("-", "_")
+        """The parameter of the command's function. That of --from is `from_`."""
+        name = self.word.removeprefix("--").replace("-", "_")
+        return f"{name}_" if iskeyword(name) else name
 
     @property
     def words(self) -> tuple[str, ...]:

@@ -10,7 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bankctl.batch.computed_ids import Ids
-from bankctl.batch.reader import BatchInvalid, read_batch
+from bankctl.batch.layout import BatchInvalid, Naming
+from bankctl.batch.reader import read_batch
+from bankctl.batch.source.table import Source
 
 CLEAN = """\
 from,to,amount,tx_id
@@ -31,13 +33,13 @@ JSON_LINES = "".join(
 
 
 def values(content, form="csv", code_page=None, ignored=()):
-    payments = read_batch(content, form, code_page=code_page, ignored=ignored)
+    payments = read_batch(Source(content, form, Naming(ignored), code_page))
     return [(row.source, row.target, row.amount, row.tx_id) for row in payments]
 
 
 def faults(content, form="csv"):
     with pytest.raises(BatchInvalid) as caught:
-        read_batch(content if isinstance(content, bytes) else content.encode(), form)
+        read_batch(Source(content if isinstance(content, bytes) else content.encode(), form))
     return [(fault.line, fault.sentence) for fault in caught.value.faults]
 
 
@@ -125,7 +127,7 @@ def test_a_code_page_does_not_matter_where_no_account_and_no_id_depends_on_it():
 
 def test_ids_are_the_same_in_every_form_and_in_any_order():
     def own_ids(content, form="csv"):
-        payments = read_batch(content.encode(), form)
+        payments = read_batch(Source(content.encode(), form))
         ids = Ids(payments, None)
         return {row.source: ids[place] for place, row in enumerate(payments)}
 
@@ -147,7 +149,7 @@ def test_a_column_is_ignored_only_if_it_is_named():
 def test_a_column_that_decides_what_is_paid_cannot_be_ignored(ignored):
     """Without its ids a file that was sent before would be paid again."""
     with pytest.raises(BatchInvalid) as caught:
-        read_batch(CLEAN.encode(), "csv", ignored=ignored)
+        read_batch(Source(CLEAN.encode(), "csv", Naming(ignored)))
     assert f"{ignored[0]}: decides what is paid" in caught.value.faults[0].sentence
 
 
@@ -194,7 +196,7 @@ CSV_FAULTS = [
     (
         "from,to,amount,tx_id\na,b,1,x\na,b,1, x\n",
         3,
-        "tx_id: 'x' is already the id of line 2, and each transfer needs its own",
+        "tx_id: 'x' is already the id of line 2, which has the same payment",
     ),
 ]
 
@@ -211,7 +213,7 @@ SPLIT_AMOUNTS = [
 @pytest.mark.parametrize(("content", "line", "amount"), SPLIT_AMOUNTS)
 def test_amounts_that_a_comma_may_have_cut_in_two_are_one_fault(content, line, amount):
     with pytest.raises(BatchInvalid) as caught:
-        read_batch(content.encode(), "csv", ignored=["remark"])
+        read_batch(Source(content.encode(), "csv", Naming(["remark"])))
     (fault,) = caught.value.faults
     assert fault.line == line
     assert f"write it as {amount} in quotes, or save the file with semicolons" in fault.sentence
@@ -318,7 +320,7 @@ def test_blanks_may_follow_an_array():
 def test_an_id_that_is_twice_in_one_line_is_a_fault():
     row = '{"from":"a","to":"b","amount":1,"tx_id":"t"}'
     assert faults(f"[{row},{row}]", "jsonl") == [
-        (1, "tx_id: 't' is already the id of payment 1, and each transfer needs its own")
+        (1, "tx_id: 't' is already the id of payment 1, which has the same payment (delete one)")
     ]
 
 

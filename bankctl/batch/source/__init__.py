@@ -1,1 +1,4 @@
-"""Get the content of the file that a user names, in a form that the readers of rows know."""
+"""Turn a file of any format into rows of named cells. Other modules decide what the cells mean.
+
+`loading.read_source` returns a `Source`, whose `read` hands a `Table` to a function that makes values of its rows.
+"""

@@ -1,75 +1,103 @@
-"""Read the file that `batch` or `account import` was given, in any format, or say what is wrong with it."""
+"""Read the file that a command was given, in any format, or say what is wrong with it."""
 
 import os
 from collections.abc import Collection, Mapping
 from itertools import groupby
 from pathlib import Path
-from typing import Final
+from typing import Final, TypedDict
 
 import attrs
 
-from bankctl.batch.layout import Layout
-from bankctl.batch.payment import PAYMENTS, BatchInvalid
-from bankctl.batch.reader import FILE_BYTES_MAX, ignored_options
-from bankctl.batch.reading import WITH_DECIMALS
+from bankctl.batch.layout import BatchInvalid, Layout, Naming, words
+from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable
 from bankctl.command_context import CommandContext
-from bankctl.errors import CommandFailed, Failure, needing_pyarrow, usage
+from bankctl.errors import CommandFailed, Failure, needing_extra, usage
 from bankd.errors import Code, Exit
+from bankd.shell import shell_word
 from bankd.units import byte_size
 
 PARQUET_MARK: Final = b"PAR1"  # the first and the last bytes of such a file
-SUFFIXES: Final[Mapping[str, str]] = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
+ZIP_MARK: Final = b"PK\x03\x04"  # An .xlsx file is a ZIP archive.
+OLD_WORKBOOK_MARK: Final = b"\xd0\xcf\x11\xe0"  # Office keeps .xls files and encrypted workbooks in such a container.
+SUFFIXES: Final[Mapping[str, str]] = {
+    **dict.fromkeys((".csv", ".tsv"), "csv"),
+    **dict.fromkeys((".json", ".jsonl", ".ndjson"), "jsonl"),
+    ".parquet": "parquet",
+    ".xlsx": "xlsx",
+}
 FAULTS_SHOWN: Final = 100  # JSON has them all
 
 
-@attrs.frozen
-class Source:
-    """The content of a file, and how to read it. `mark` is the decimal mark that the user stated, or ""."""
+class FileFlags(TypedDict):
+    """The values of `command_table.FILE_FLAGS`."""
 
-    content: bytes
-    form: str
+    format: str | None
+    sheet: str | None
     encoding: str | None
-    mark: str
-
-    def warn_of_options(self, context: CommandContext, layout: Layout, ignore: Collection[str]) -> None:
-        """Say which flags had no effect. Call it when the file was read without a fault."""
-        for sentence in ignored_options(self.content, self.form, layout, self.encoding, ignore):
-            context.printer.warn(sentence)
-        if self.mark and self.form not in WITH_DECIMALS:
-            context.printer.warn("--decimal-mark is ignored: amounts in JSON are minor units")
+    column: Mapping[str, str]
+    ignore: Collection[str]
+    decimal_mark: str | None
+    units: str | None
 
 
 def read_source(
-    context: CommandContext,
-    file: str,
-    format: str | None,
-    layout: Layout,
-    encoding: str | None,
-    ignore: Collection[str],
-    decimal_mark: str | None,
-    units: str | None,
+    context: CommandContext, file: str, layout: Layout, flags: FileFlags, supplied: Mapping[str, str] | None = None
 ) -> Source:
-    """Read a file. One in Parquet becomes JSON lines. Raises CommandFailed (usage)."""
+    """Read a file. `supplied` has a value for each column that it may lack. Raises CommandFailed (usage)."""
+    naming = Naming(flags["ignore"], flags["column"], supplied or {})
+    if unknown := [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]:
+        raise usage(f"--column: {layout.item} has no column {unknown[0]}", f"it has {words(layout.columns)}")
     content = read_file(context, file)
-    is_marked = content.startswith(PARQUET_MARK) and content.endswith(PARQUET_MARK)
-    if not (format == "parquet" if format else is_marked or Path(file).suffix.lower() == ".parquet"):
-        if units:  # a warning would come too late for amounts that are a hundred times too large
-            raise usage("--units is only for Parquet files", "CSV has decimal amounts, and JSON has minor units")
-        return Source(content, form_of(file, format), encoding, decimal_mark or "")
-    with needing_pyarrow("a Parquet file"):
-        from bankctl.batch.source.parquet_file import Unreadable, to_lines
+    form = format_of(file, content, flags["format"])
+    if flags["sheet"] and form != "xlsx":
+        raise usage(f"{file} is not a workbook, so it has no sheets", "leave --sheet out")
+    source = Source(content, form, naming, flags["encoding"], flags["decimal_mark"] or "", flags["units"])
+    if form in ("parquet", "xlsx"):
+        source = converted(context, file, source, layout, flags["sheet"])
+    refuse_partition(file, source, layout)
+    return source
+
+
+def converted(context: CommandContext, file: str, source: Source, layout: Layout, sheet: str | None) -> Source:
+    """Return a Parquet file as JSON lines, or a workbook as CSV."""
+    if source.code_page:
+        context.printer.warn("--encoding is ignored: the texts of this format are Unicode")
+    source = attrs.evolve(source, code_page=None)
     try:
-        lines = to_lines(content, units, ignore, of_accounts=layout is not PAYMENTS)
+        if source.form == "parquet":
+            return from_parquet(context, source, layout)
+        with needing_extra("xlsx", "a workbook"):
+            from bankctl.batch.source.workbook import to_csv
+        return to_csv(source, layout, sheet, context.printer.warn)
     except Unreadable as error:
         raise usage(f"{file} {error.args[0]}", f"nothing was sent; {error.args[1]}") from None
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
-    if decimal_mark and lines.form not in WITH_DECIMALS:
-        context.printer.warn("--decimal-mark is ignored: the amounts are minor units")
-        decimal_mark = None
-    for sentence in filter(None, [lines.warning, encoding and "--encoding is ignored: texts in Parquet are UTF-8"]):
-        context.printer.warn(sentence)
-    return Source(lines.content, lines.form, None, decimal_mark or "")
+
+
+def from_parquet(context: CommandContext, source: Source, layout: Layout) -> Source:
+    with needing_extra("parquet", "a Parquet file"):
+        from bankctl.batch.source.parquet_file import to_lines
+    naming, of_accounts = source.naming, "account" in layout.required
+    amounts = set(layout.amounts).difference(naming.ignored)
+    lines = to_lines(source.content, source.units, amounts, of_accounts=of_accounts, naming=naming)
+    if lines.warning:
+        context.printer.warn(lines.warning)
+    return attrs.evolve(source, content=lines.content, form="jsonl", units=lines.units)
+
+
+def refuse_partition(file: str, source: Source, layout: Layout) -> None:
+    """Spark, DuckDB and pandas can move a column from the rows to the name of a folder, such as `currency=JPY`."""
+    naming = source.naming
+    for folder in Path(os.path.abspath(file)).parent.parts if file != "-" else ():
+        heading, equals, _ = folder.partition("=")
+        name = naming.key(heading)
+        is_read = equals and name in layout.columns and name not in (*naming.ignored, *naming.supplied)
+        if is_read and name not in source.keys(layout):
+            raise usage(
+                f"the column {name} of {file} is only in the name of its folder, {folder}",
+                f"nothing was sent; write the file without partitions, or add --ignore {shell_word(name)}",
+            )
 
 
 def read_file(context: CommandContext, file: str) -> bytes:
@@ -91,8 +119,17 @@ def read_file(context: CommandContext, file: str) -> bytes:
     return content
 
 
-def form_of(file: str, format: str | None) -> str:
-    form = format or SUFFIXES.get(Path(file).suffix.lower())
+def format_of(file: str, content: bytes, stated: str | None) -> str:
+    """The first bytes count before the name of the file, and those of a workbook also before --format."""
+    if content.startswith(OLD_WORKBOOK_MARK):
+        what = "an .xls workbook, or a workbook with a password"
+        raise usage(f"{file} is {what}", "nothing was sent; save it as .xlsx without a password, or as CSV")
+    if content.startswith(ZIP_MARK):
+        if stated not in (None, "xlsx"):
+            raise usage(f"{file} is a workbook or another ZIP archive", f"leave --format {stated} out")
+        return "xlsx"
+    is_parquet = content.startswith(PARQUET_MARK) and content.endswith(PARQUET_MARK)
+    form = stated or ("parquet" if is_parquet else SUFFIXES.get(Path(file).suffix.lower()))
     if form is None:
         raise usage(f"the name {file!r} does not say whether this is CSV or JSON lines", "add --format csv or jsonl")
     return form

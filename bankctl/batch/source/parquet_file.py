@@ -2,7 +2,7 @@
 
 So a Parquet file has the same checks, ids and results as the same rows in another format. It needs pyarrow.
 
-Amounts are written as exact texts, and the type of their column says what they count:
+The type of a column of amounts says what they count:
 
 | type | 1250 is |
 |---|---|
@@ -11,12 +11,12 @@ Amounts are written as exact texts, and the type of their column says what they 
 | text, if all amounts of the file are whole numbers | what the user states: our own JSON has minor units as text |
 | integer, in a file of `bankctl export` | 12.50: the file has minor units, and names their exponent |
 
-Limits: the file and its lines each have at most FILE_BYTES_MAX when they are unpacked.
+Limits: the file and its lines each have at most FILE_BYTES_MAX when they are unpacked (`parquet_size`).
 """
 
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator
 from decimal import Decimal
 from io import BytesIO
 from typing import Any, Final
@@ -26,19 +26,16 @@ import attrs
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from bankctl.batch.amounts import GROUP_DIGITS
-from bankctl.batch.layout import to_key
-from bankctl.batch.payment import AS_WRITTEN, BatchInvalid, Fault
-from bankctl.batch.reader import FILE_BYTES_MAX
-from bankctl.batch.reading import DECIMAL_JSON
+from bankctl.batch.layout import AS_NAMED, Naming
+from bankctl.batch.payment import AS_WRITTEN
+from bankctl.batch.source.numbers import UNITS, exact_text
+from bankctl.batch.source.parquet_size import is_larger
+from bankctl.batch.source.table import FILE_BYTES_MAX, Unreadable, too_large
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 from bankd.types import TransferStatus
-from bankd.units import byte_size
 
-AMOUNTS: Final = ("amount", "initial_balance", "floor", "ceiling")
 CONVERTED_ROWS: Final = 1024  # in one step
-FLOAT_DIGITS_MAX: Final = 15  # a float64 gives back every decimal number of so many digits (DBL_DIG of C)
-FLOAT_MAX: Final = 10 ** (FLOAT_DIGITS_MAX - 2)  # a larger one may have lost its cents
+EXACT_FLOAT_MAX: Final = 2**53  # From here on, a float64 stands for several integers.
 
 # The columns by which the files of `bankctl export` are known, also after another tool has joined or filtered them.
 HISTORY: Final = frozenset({"seq", "kind", "ok", "source", "target", "amount", "exponent"})
@@ -51,61 +48,82 @@ _OF_PAYMENT: Final = (
 )
 _PANDAS_INDEX: Final = re.compile(r"__index_level_[0-9]+__")
 _WHOLE_NUMBER: Final = re.compile(r"\s*[-+]?[0-9]+\s*")
-_UNITS: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
+_EXPORTED_AMOUNTS: Final = frozenset({"amount", "initial_balance", "balance", "floor", "ceiling"})
+_EXPORTED_COUNTS: Final = frozenset({"exponent", "leg", "legs"})
 
 Row = dict[str, Any]
-
-
-class Unreadable(Exception):
-    """The file as a whole cannot be used. The arguments are why, and what to do."""
+ReadColumn = Callable[[str, pa.Array], list[Any]]  # returns the values for JSON of a column with this name
 
 
 @attrs.frozen
 class Lines:
-    """The rows of a file. `form` is their format for the readers."""
+    """The rows of a file, and what their amounts count."""
 
     content: bytes
-    form: str
+    units: str
     warning: str = ""
 
 
-def to_lines(content: bytes, units: str | None, ignored: Iterable[str], *, of_accounts: bool) -> Lines:
-    """Convert a file of payments, or one `of_accounts`. `units` is "major" or "minor", if the user stated them.
+def to_lines(
+    content: bytes, units: str | None, amounts: Collection[str], *, of_accounts: bool, naming: Naming = AS_NAMED
+) -> Lines:
+    """Convert a file of payments, or one `of_accounts`. `amounts` names the columns with money.
+
+    `units` is "major" or "minor", if the user stated them.
 
     Raises:
-      Unreadable: it is damaged or too large, or the units of its amounts are not known.
-      BatchInvalid: a float is not an exact amount.
+      Unreadable: the file is damaged or too large, or the units of its amounts are not known.
     """
+
+    def read(name: str, column: pa.Array) -> list[Any]:
+        return _amounts(name, column, units) if naming.key(name) in amounts else _values(column)
+
     try:
         file = pq.ParquetFile(pa.BufferReader(content), page_checksum_verification=True)
-        _check_file(file)
         names = set(file.schema_arrow.names)
+        if len(names) < len(file.schema_arrow.names):
+            raise Unreadable("has two columns with the same name", "delete one")
+        if is_larger(content, file, FILE_BYTES_MAX):
+            raise too_large(FILE_BYTES_MAX)
         if names >= HISTORY or names >= ACCOUNTS:
             return _exported(file, units, of_accounts=of_accounts)
-        amounts = set(AMOUNTS).difference(ignored)
-        content = _joined(_rows(file, lambda name, column: _amounts(name, column, units), amounts))
-        if units is None and _has_only_whole_numbers(file, amounts):
-            raise Unreadable("does not say what its amounts count, because all are whole numbers", _UNITS)
+        indexes = [field for field in file.schema_arrow if _PANDAS_INDEX.fullmatch(naming.key(field.name))]
+        lines = _joined(_rows(file, read, [field.name for field in indexes]))
+        if units is None and _has_only_whole_numbers(file, [name for name in names if naming.key(name) in amounts]):
+            raise Unreadable("does not say what its amounts count, because all are whole numbers", UNITS)
     except OverflowError:
         where = "correct or delete the column that has it in a list, a map or a struct"
         raise Unreadable("has a date or a duration that is out of range", where) from None
     except (pa.ArrowException, OSError, UnicodeDecodeError) as error:
         why = str(error).partition("\n")[0].rpartition("': ")[2]
         raise Unreadable(f"cannot be read as Parquet: {why:.200}", "write or copy it again") from None
-    return Lines(content, "jsonl" if units == "minor" else DECIMAL_JSON)
+    return Lines(lines, units or "major", _index_warning(indexes, naming.ignored))
 
 
-def _check_file(file: pq.ParquetFile) -> None:
-    names, groups = file.schema_arrow.names, map(file.metadata.row_group, range(file.metadata.num_row_groups))
-    if len(set(names)) < len(names):
-        raise Unreadable("has two columns with the same name", "delete one")
-    if sum(group.total_byte_size for group in groups) > FILE_BYTES_MAX:
-        raise _too_large()
+def _index_warning(indexes: Iterable[pa.Field], ignored: Collection[str]) -> str:
+    """An index of pandas without a name is not read. If it has integers, it only numbers the rows."""
+    lost = [field.name for field in indexes if not pa.types.is_integer(field.type) and field.name not in ignored]
+    return f"the index of the DataFrame has no name, and is not read (its column is {lost[0]})" if lost else ""
 
 
-def _has_only_whole_numbers(file: pq.ParquetFile, amounts: set[str]) -> bool:
+def _named_ranges(file: pq.ParquetFile) -> dict[str, range]:
+    """Return each index of pandas that has a name and counts evenly. The file has it only in its metadata."""
+    try:
+        indexes = (file.schema_arrow.pandas_metadata or {}).get("index_columns", ())
+        named = [one for one in indexes if isinstance(one, dict) and one["name"] is not None]
+        ranges = {str(one["name"]): range(one["start"], one["stop"], one["step"]) for one in named}
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise Unreadable("has damaged metadata of pandas", "write it again") from None
+    ranges = {name: numbers for name, numbers in ranges.items() if name not in file.schema_arrow.names}
+    for name, numbers in ranges.items():
+        if len(numbers) != file.metadata.num_rows:  # Another tool has filtered the rows, and kept the metadata.
+            raise Unreadable(f"has lost its index {name}", "write it again, with the index as a column")
+    return ranges
+
+
+def _has_only_whole_numbers(file: pq.ParquetFile, names: list[str]) -> bool:
     """Whether no amount has decimals or a currency, and at least one is not 0. Words such as "none" do not count."""
-    names, is_found = [name for name in file.schema_arrow.names if to_key(name) in amounts], False
+    is_found = False
     for batch in file.iter_batches(CONVERTED_ROWS, columns=names, use_threads=False):
         for cell in [str(cell) for column in batch.columns for cell in _values(column)]:
             if _WHOLE_NUMBER.fullmatch(cell):
@@ -115,23 +133,36 @@ def _has_only_whole_numbers(file: pq.ParquetFile, amounts: set[str]) -> bool:
     return is_found
 
 
-def _too_large() -> Unreadable:
-    return Unreadable(f"is larger than {byte_size(FILE_BYTES_MAX)} as JSON lines", "cut it into several files")
-
-
 def _exported(file: pq.ParquetFile, units: str | None, *, of_accounts: bool) -> Lines:
     """Return the lines that `bankctl export` or `bankctl account list` writes for the rows of a Parquet export."""
-    schema = file.schema_arrow
-    if not (ACCOUNTS if of_accounts else HISTORY).issubset(schema.names):
+    names = file.schema_arrow.names
+    if not (ACCOUNTS if of_accounts else HISTORY).issubset(names):
         what, other = ("history", "accounts.parquet") if of_accounts else ("accounts", "a file in its folder history")
         raise Unreadable(f"has the {what} of an export", f"name {other}")
-    if units == "major" or not all(pa.types.is_integer(one.type) for one in schema if one.name in AMOUNTS):
-        raise Unreadable("is from an export, whose amounts are integers of minor units", "send it as it was written")
-    rows = _rows(file, lambda _name, column: column.to_pylist(), set(AMOUNTS))
+    if units == "major":
+        raise _not_as_exported()
+    rows = _rows(file, _exported_values, set(filter(_PANDAS_INDEX.fullmatch, names)))
     if not of_accounts:
-        return Lines(_joined(map(_payment, rows)), "jsonl")
+        return Lines(_joined(map(_payment, rows)), "minor")
     customers = (row for row in rows if not str(row["account"]).startswith(SYSTEM_PREFIX))
-    return Lines(_joined(map(_account, customers)), "jsonl", NO_VELOCITY)
+    return Lines(_joined(map(_account, customers)), "minor", NO_VELOCITY)
+
+
+def _exported_values(name: str, column: pa.Array) -> list[Any]:
+    """Undo what pandas does to an export. It makes floats of integers beside a null, and lists of maps."""
+    cells = _values(column)
+    if name == "labels" and (pa.types.is_list(column.type) or pa.types.is_large_list(column.type)):
+        return [_map(pairs) if pairs else None for pairs in cells]
+    if name not in _EXPORTED_AMOUNTS | _EXPORTED_COUNTS or pa.types.is_integer(column.type):
+        return cells
+    is_float = pa.types.is_float64(column.type)
+    if any(cell is not None and not (is_float and cell % 1 == 0 and abs(cell) < EXACT_FLOAT_MAX) for cell in cells):
+        raise _not_as_exported()
+    return [None if cell is None else int(cell) for cell in cells]
+
+
+def _not_as_exported() -> Unreadable:
+    return Unreadable("is from an export, whose amounts are integers of minor units", "send it as it was written")
 
 
 def _payment(row: Row) -> Row:
@@ -153,34 +184,23 @@ def _joined(rows: Iterable[Row]) -> bytes:
         is_empty = all(value is None for value in row.values())
         lines.write(b"\n" if is_empty else f"{encode(row)}\n".encode())
         if lines.tell() > FILE_BYTES_MAX:
-            raise _too_large()
+            raise too_large(FILE_BYTES_MAX)
     return lines.getvalue()
 
 
-def _rows(file: pq.ParquetFile, read: Callable[[str, pa.Array], list[Any]], amounts: set[str]) -> Iterator[Row]:
-    """Yield each row with values for JSON. `read` converts the columns whose keys are in `amounts`."""
-    first_line = 1
+def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> Iterator[Row]:
+    """Yield each row with values for JSON."""
+    ranges, first = _named_ranges(file), 0
     for batch in file.iter_batches(CONVERTED_ROWS, use_threads=False):
-        columns: dict[str, list[Any]] = {}
-        for name, column in zip(batch.schema.names, batch.columns, strict=True):
-            column = column.dictionary_decode() if pa.types.is_dictionary(column.type) else column
-            if not _PANDAS_INDEX.fullmatch(name):
-                columns[name] = read(name, column) if to_key(name) in amounts else _values(column)
-        _raise_faults(columns, first_line)
+        arrays = {name: pa.array(numbers[first : first + batch.num_rows]) for name, numbers in ranges.items()}
+        arrays |= zip(batch.schema.names, batch.columns, strict=True)
+        columns = {
+            name: read(name, array.dictionary_decode() if pa.types.is_dictionary(array.type) else array)
+            for name, array in arrays.items()
+            if name not in skipped
+        }
         yield from [dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True)]
-        first_line += batch.num_rows
-
-
-def _raise_faults(columns: Mapping[str, list[Any]], first_line: int) -> None:
-    faults = [
-        Fault(line, f"{to_key(name)}: {cell}")
-        for name, cells in columns.items()
-        if ValueError in map(type, cells)
-        for line, cell in enumerate(cells, first_line)
-        if isinstance(cell, ValueError)
-    ]
-    if faults:
-        raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
+        first += batch.num_rows
 
 
 def _values(column: pa.Array) -> list[Any]:
@@ -194,9 +214,9 @@ def _values(column: pa.Array) -> list[Any]:
     return [(cell or None) if type(cell) is str else _value(cell) for cell in column.to_pylist()]
 
 
-def _map(pairs: list[tuple[object, object]]) -> object:
+def _map(pairs: list[Any]) -> object:
     """Return a map as an object for JSON. With a repeated key it stays a list, which the readers refuse."""
-    by_key = {_text(key): value for key, value in pairs}
+    by_key = {_text(pair[0]): pair[1] for pair in pairs if isinstance(pair, list | tuple) and len(pair) == 2}
     return by_key if len(by_key) == len(pairs) else pairs
 
 
@@ -220,7 +240,7 @@ def _value(cell: object) -> object:
 
 
 def _amounts(name: str, column: pa.Array, units: str | None) -> list[Any]:
-    """Return the text of each amount, None for an empty cell, or a ValueError. Raises Unreadable."""
+    """Return the amounts of a column. Decimals become texts, which JSON keeps exact. Raises Unreadable."""
     kind, cells = column.type, _values(column)
     is_float, is_decimal = pa.types.is_floating(kind), pa.types.is_decimal(kind)
     if not (is_float or is_decimal or pa.types.is_integer(kind)) or cells.count(None) == len(cells):
@@ -228,18 +248,5 @@ def _amounts(name: str, column: pa.Array, units: str | None) -> list[Any]:
     if is_float and not pa.types.is_float64(kind):
         raise Unreadable(f"has floats of only {kind.bit_width} bits in {name}, which lose cents", "write decimals")
     if units is None and not (is_decimal and kind.scale > 0):
-        raise Unreadable(f"does not say what the numbers in {name} count, because their type is {kind}", _UNITS)
-    numbers = column.to_pylist() if is_decimal else cells
-    return [None if number is None else _exact_text(number) for number in numbers]
-
-
-def _exact_text(number: int | float | Decimal) -> str | ValueError:
-    """Return a text that has exactly this value, and only one meaning."""
-    exact = Decimal(repr(number) if isinstance(number, float) else number)
-    if isinstance(number, float) and (abs(number) >= FLOAT_MAX or len(exact.as_tuple().digits) > FLOAT_DIGITS_MAX):
-        return ValueError(f"the float {number!r} may not be the amount that was meant (write decimals or integers)")
-    whole, _, fraction = f"{exact:f}".partition(".")
-    fraction = fraction.rstrip("0")
-    if len(fraction) == GROUP_DIGITS:  # 1.255 could also be a number with its thousands set apart
-        fraction += "0"
-    return f"{whole}.{fraction}" if fraction else whole
+        raise Unreadable(f"does not say what the numbers in {name} count, because their type is {kind}", UNITS)
+    return [None if one is None else exact_text(one) for one in column.to_pylist()] if is_decimal else cells

@@ -10,11 +10,11 @@ from collections.abc import Generator, Sequence
 from contextlib import closing
 from datetime import datetime, tzinfo
 from functools import cached_property
+from pathlib import Path
 from typing import Final
 
 import attrs
 
-from bankctl.batch.source.loading import form_of
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
@@ -29,6 +29,7 @@ from bankd.errors import BankError, Exit
 from bankd.os_files import sync_file
 from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
 
+SUFFIXES: Final = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 NEW_FILE: Final = "name another file, or replace it with --force"
 # A narrow file loses nothing with the code of its one currency. Callers are recorded without anyone asking for it, and
@@ -277,3 +278,10 @@ class Source:
             return self._ask(after, limit)
         self._index = page.index
         return page
+
+
+def form_of(file: str, format: str | None) -> str:
+    form = format or SUFFIXES.get(Path(file).suffix.lower())
+    if form is None:
+        raise usage(f"the name {file!r} does not say whether this is CSV or JSON lines", "add --format csv or jsonl")
+    return form

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import ask_nodes, node_named
-from bankctl.errors import CommandFailed, Failure, Reached, needing_pyarrow, refusal, usage
+from bankctl.errors import CommandFailed, Failure, Reached, needing_extra, refusal, usage
 from bankctl.printing.columns import INT, TEXT, Column, Row
 from bankctl.printing.output import Record
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -33,7 +33,7 @@ NODE_S: Final = 10.0  # for one answer, before the next node is asked: a node's 
 def export_parquet(context: CommandContext, name: str, backup: str | None, node: str | None, read: ReadMode) -> Exit:
     if name == "-":
         raise usage("a Parquet export needs a folder, which later runs continue", "name one")
-    with needing_pyarrow("a Parquet export"):
+    with needing_extra("parquet", "a Parquet export"):
         from bankd.export.folder import ExportFolder
         from bankd.export.run import export
         from bankd.export.sources import BackupSource

@@ -5,7 +5,8 @@ from hashlib import sha256
 import pytest
 
 from bankctl.batch.account_file import read_accounts
-from bankctl.batch.reader import BatchInvalid
+from bankctl.batch.layout import BatchInvalid, Naming
+from bankctl.batch.source.table import Source
 from bankctl.commands import account_import
 from bankd.client import NO_CEILING, NO_FLOOR, DryRunResult, SyncBankClient, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
@@ -33,8 +34,10 @@ JSON = (
 )
 
 
-def values(content, form="csv", **options):
-    return [(row.account, row.initial_balance) for row in read_accounts(content, form, **options)]
+def values(content, form="csv", ignored=(), code_page=None):
+    return [
+        (row.account, row.initial_balance) for row in read_accounts(Source(content, form, Naming(ignored), code_page))
+    ]
 
 
 @pytest.mark.parametrize("saved", CSV_FORMS.values(), ids=CSV_FORMS)
@@ -89,7 +92,7 @@ def test_accounts_open_with_nothing_if_their_balances_are_ignored(content, form)
 )
 def test_a_row_that_is_wrong_is_named_before_anything_is_sent(content, form, line, sentence):
     with pytest.raises(BatchInvalid) as caught:
-        read_accounts(content.encode(), form)
+        read_accounts(Source(content.encode(), form))
     [fault] = caught.value.faults
     assert (fault.line, fault.sentence[: len(sentence)]) == (line, sentence)
 
@@ -193,7 +196,7 @@ def test_accounts_get_their_currencies_and_settings_and_a_second_run_changes_not
 def test_ids_never_change():
     files = (b"account,initial_balance\nann,1\n", b"account,floor,labels\nann,none,a=b\n")
     rows = (b"ann\x00100", b"ann\x000\x00\x00-9223372036854775808\x009223372036854775807\x00open\x00a\x1fb")
-    ids = [read_accounts(file, "csv")[0].request_id for file in files]
+    ids = [read_accounts(Source(file, "csv"))[0].request_id for file in files]
     assert ids == [f"import-{sha256(row).hexdigest()[:32]}" for row in rows]
 
 
@@ -295,7 +298,7 @@ def test_a_list_or_an_export_of_a_bank_opens_the_same_accounts_in_another(ask, b
 def test_the_advice_for_a_missing_currency_begins_with_the_default_one_if_it_can_be_that(default, cells, advice):
     content = f"account,created_index,currency,exponent\nann,1,{cells}\n".encode()
     with pytest.raises(BatchInvalid) as caught:
-        read_accounts(content, "csv", currencies=lambda: (Currency(default, 2, is_default=True),))
+        read_accounts(Source(content, "csv"), currencies=lambda: (Currency(default, 2, is_default=True),))
     assert caught.value.faults[0].sentence.endswith(f" ({advice})")
 
 
@@ -324,5 +327,5 @@ def test_a_list_with_other_balances_than_the_opening_ones_is_not_taken_for_a_cop
 def test_a_setting_that_is_wrong_is_named_before_anything_is_sent(cells, sentence):
     currencies = (DEFAULT_CURRENCY, Currency("JPY", 0), Currency("KWD", 3))
     with pytest.raises(BatchInvalid) as caught:
-        read_accounts(f"account,{cells}\n".encode(), "csv", currencies=lambda: currencies)
+        read_accounts(Source(f"account,{cells}\n".encode(), "csv"), currencies=lambda: currencies)
     assert [(fault.line, fault.sentence[: len(sentence)]) for fault in caught.value.faults] == [(2, sentence)]

@@ -7,7 +7,8 @@ from itertools import groupby
 import pytest
 
 from bankctl.batch.ids import requests_for
-from bankctl.batch.reader import FILE_BYTES_MAX, read_batch
+from bankctl.batch.reader import read_batch
+from bankctl.batch.source.table import FILE_BYTES_MAX, Source
 from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.lookups import ONE_BY_ONE_MAX
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet
@@ -389,7 +390,7 @@ def test_the_first_and_the_last_id_tell_that_none_had_a_space():
             return {}
 
     content = many_rows(100)
-    requests_for(read_batch(content, "csv"), lambda row: (row.source, row.target), content, None, EmptyLedger())
+    requests_for(read_batch(Source(content, "csv")), lambda row: (row.source, row.target), content, None, EmptyLedger())
     assert sorted(asked) == [" t1", " t100"]
 
 

@@ -222,10 +222,71 @@ def test_export_copies_a_bank_in_minor_units_and_pays_nothing_where_it_came_from
     assert "name accounts.parquet" in run(new, "account", "import", files[0]).err
 
 
-def test_units_are_refused_for_other_formats(ask, server):
-    ran = ask("batch - --format csv --units minor", stdin=CSV)
-    assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
-    assert "--units is only for Parquet files" in ran.err
+@long
+def test_export_that_pandas_has_filtered_copies_the_same_bank(tmp_path):
+    pd = import_module("pandas")
+    old, new, books = tmp_path / "old", tmp_path / "new", tmp_path / "books"
+    new.mkdir()
+    with open_bank(old) as bank:
+        bank.create_account("ann", initial_balance=5000)
+        bank.create_account("bob", floor=-700, labels={"tier": "gold"})
+        bank.submit([legs.transfer("ann", "bob", 1200), legs.transfer("bob", "ann", 100)], tx_id="t", labels={"a": "b"})
+        bank.transfer("ann", "bob", 1, value_date="2026-11-30")
+    bankctl("export", str(books), "--format", "parquet", "--data", str(old))
+    [history] = books.glob("history/*/*.parquet")
+    accounts, rows = pd.read_parquet(books / "accounts.parquet"), pd.read_parquet(history)
+    accounts[accounts.account != "@opening"].to_parquet(tmp_path / "accounts.parquet")
+    rows[rows.kind == "transfer"].to_parquet(tmp_path / "rows.parquet")
+    rows.assign(amount=rows.amount / 100).to_parquet(tmp_path / "divided.parquet")
+
+    def run(*words):
+        return bankctl(*map(str, words), "--data", str(new))
+
+    assert run("account", "import", tmp_path / "accounts.parquet", "--ignore", "balance").exit is Exit.OK
+    assert "integers of minor units" in run("batch", tmp_path / "divided.parquet").err
+    assert run("batch", tmp_path / "rows.parquet").exit is Exit.OK
+    with open_bank(new) as bank:
+        bob = bank.get_account("bob")
+        assert (bob.balance, bob.floor, bob.labels) == (1101, -700, {"tier": "gold"})
+        assert bank.get_transaction("t").labels == {"a": "b"}
+
+
+@long
+def test_index_of_pandas_is_not_dropped_in_silence(ask, server):
+    pd = import_module("pandas")
+
+    def indexed(index):
+        return pd.DataFrame(PAIR | {"amount": ["1.00", "2.00"]}, index=index).to_parquet()
+
+    assert (
+        "-:2: tx_id: must be text, not 1002"
+        in ask("batch -", stdin=indexed(pd.RangeIndex(1001, 1003, name="tx_id"))).err
+    )
+    assert "unknown column 'row'" in ask("batch -", stdin=indexed(pd.RangeIndex(2, name="row"))).err
+    assert not server.batch_rows
+    assert ask("batch - -q --dry-run", stdin=indexed([4, 9])).err == ""
+    assert (
+        "warning: the index of the DataFrame has no name" in ask("batch - -q --dry-run", stdin=indexed(["a", "b"])).err
+    )
+    assert ask("batch - --column __index_level_0__=tx_id", stdin=indexed(["a", "b"])).lines[1].endswith("id b")
+
+
+@long
+@pytest.mark.parametrize("packing", ["dictionary", "stored dictionary", "delta", "fixed", "list", "run"])
+def test_small_file_that_stands_for_a_huge_one_is_refused_before_it_is_unpacked(ask, pa, monkeypatch, packing):
+    texts = ["x" * 10_000] * 200
+    column = {
+        "stored dictionary": pa.array(texts).dictionary_encode(),
+        "fixed": pa.array(map(str.encode, texts), pa.binary(10_000)),
+        "list": pa.array([texts]),
+        "run": pa.array([[0] * 100_000]),
+    }.get(packing, texts)
+    options = {"use_dictionary": False, "column_encoding": "DELTA_BYTE_ARRAY"} if packing == "delta" else {}
+    stream = BytesIO()
+    import_module("pyarrow.parquet").write_table(pa.table({"memo": column}), stream, **options)
+    monkeypatch.setattr("bankctl.batch.source.parquet_file.FILE_BYTES_MAX", 1_000_000)
+    monkeypatch.delattr("bankctl.batch.source.parquet_file._rows")
+    assert "when it is unpacked" in ask("batch -", stdin=stream.getvalue()).err
 
 
 def test_missing_extra_says_how_to_install_it(ask, monkeypatch):

@@ -11,6 +11,7 @@ import pytest
 
 from bankctl.batch.computed_ids import Ids
 from bankctl.batch.reader import read_batch
+from bankctl.batch.source.table import Source
 from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
@@ -85,7 +86,10 @@ def test_each_amount_has_the_decimals_of_its_accounts_and_each_currency_its_sum(
         ("from,to,amount,memo\neur,ann:eur,€12,50\n", "12,50 may be one amount"),
         ("from,to,amount,memo\neur,ann:eur,12,50 €\n", "12,50 may be one amount"),
         ("tx_id,from,to,amount,status\nt,yen,ann:yen,50.00,COMMITTED_OK\n", "-:2: currency: is missing"),
-        ("tx_id,from,to,amount,status,currency,exponent\nt,yen,ann:yen,5,COMMITTED_OK,JPY,2\n", "-:2: exponent: is 2"),
+        (
+            "tx_id,from,to,amount,status,currency,exponent\nt,yen,ann:yen,5.00,COMMITTED_OK,JPY,2\n",
+            "-:2: exponent: is 2",
+        ),
         ("from,to,amount,value_date\neur,shop,1,01/02/2026\n", "-:2: value_date: 01/02/2026 is ambiguous"),
         ("from,to,amount,labels\neur,shop,1,a=\n", "-:2: labels: "),
         ("from,to,amount,transaction,labels\neur,shop,1,x,a=1\neur,fees,1,x,a=2\n", "-:3: labels: transaction 'x'"),
@@ -245,7 +249,7 @@ def test_other_value_dates_make_a_new_file_and_one_corrected_date_or_label_does_
 
 def test_equal_rows_and_transactions_keep_their_ids_in_any_order():
     def sent(rows):
-        payments = read_batch("\n".join(["from,to,amount,transaction,value_date", *rows]).encode(), "csv")
+        payments = read_batch(Source("\n".join(["from,to,amount,transaction,value_date", *rows]).encode(), "csv"))
         ids = Ids(payments, None)
         return sorted((ids[place], row.value_date) for place, row in enumerate(payments))
 

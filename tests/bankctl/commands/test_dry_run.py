@@ -67,7 +67,7 @@ def test_the_batch_then_has_the_same_outcomes(ask):
 def test_reversals_count_what_was_returned_before_and_in_the_same_file(ask):
     ask("transfer acct1 acct2 9.00 --tx-id rent")
     ask("reverse rent --amount 2.00 --tx-id part")
-    rows = [("4.00", "rent"), ("4.00", "rent"), ("3.00", "rent"), ("1.00", "taken"), ("1.00", "part"), ("1.00", "none")]
+    rows = [("4.00", "rent"), ("4.00", "rent"), ("3.00", "rent"), ("1.00", "taken"), ("1.00", "part"), ("1.00", "lost")]
     file = "from,to,amount,reverses\n" + "".join(f"acct2,acct1,{amount},{original}\n" for amount, original in rows)
     dry, real = (ask(f"batch - --format csv -o json {flag}", stdin=file.encode()) for flag in ("--dry-run", ""))
     assert [row["status"] for row in real.json["rows"]].count("COMMITTED_OK") == 2

@@ -2,18 +2,18 @@
 
 import json
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Final
 
-from bankctl.batch.layout import Cells, Layout, find_unknown_columns, to_key, words
+from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, words
 
 _BLANKS: Final = re.compile(r"\s*")
 
 
-def json_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator[tuple[int, Cells | ValueError]]:
+def json_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:
     """Line and cells of every object, or what is wrong with that line."""
     for line, value in array_values(text) if text.lstrip().startswith("[") else line_values(text):
-        yield line, value if isinstance(value, ValueError) else to_cells(value, layout, ignored)
+        yield line, value if isinstance(value, ValueError) else to_cells(value, layout, naming)
 
 
 def line_values(text: str) -> Iterator[tuple[int, object]]:
@@ -74,17 +74,17 @@ def not_json(error: Exception) -> ValueError:
     return ValueError(f"this is not JSON: {message}, at column {error.colno}")
 
 
-def to_cells(value: object, layout: Layout, ignored: Collection[str]) -> Cells | ValueError:
+def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueError:
     if not isinstance(value, dict):
         return ValueError(f"this is not a JSON object with {words(layout.required)}")
-    if not value.keys() <= set(layout.columns):
-        keys = [to_key(key) for key in value]
-        if wrong := find_unknown_columns(keys, layout, ignored):
+    if naming.renamed or not value.keys() <= set(layout.columns):
+        keys = [naming.key(key) for key in value]
+        if wrong := find_unknown_columns(keys, layout, naming.ignored):
             return ValueError(wrong)
         value = dict(zip(keys, value.values(), strict=True))
-    missing = [column for column in layout.required if column not in value]
-    if missing and not layout.has_recorded_ids:  # a recorded row of another kind has no accounts and no amount
+    missing = naming.missing(value, layout)
+    if missing and not layout.is_record:  # a recorded row of another kind has no accounts and no amount
         return ValueError(f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing")
-    if isinstance(tx_id := value.get("tx_id"), str) and not tx_id.strip() and not layout.has_recorded_ids:
+    if isinstance(tx_id := value.get("tx_id"), str) and not tx_id.strip() and not layout.is_record:
         return ValueError("tx_id: is empty, as if a variable were unset (leave it out where there is none)")
     return [value.get(column) for column in layout.columns]

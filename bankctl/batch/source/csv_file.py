@@ -16,18 +16,20 @@ Rules
 
 import csv
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final
 
 import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS, is_known_sign, split_signs
-from bankctl.batch.layout import Cells, Layout, find_unknown_columns, tidy, to_key, words
+from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, tidy, words
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
+_ROW_NUMBERS: Final = "unnamed:_0"  # pandas writes them first and without a name, and reads them under this one
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
+_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00
 _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
 
@@ -41,14 +43,17 @@ class Header:
     keys: Sequence[str]
 
 
-def csv_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator[tuple[int, Cells | ValueError]]:
+def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:
     """Line and cells of every row, or what is wrong with that line."""
     try:
-        header = find_header(text, layout)
+        header = find_header(text, layout, naming)
     except ValueError as error:
         line, sentence = error.args
         yield line, ValueError(sentence)
         return
+    ignored = naming.ignored
+    if layout.is_record and header.keys[0] in ("", _ROW_NUMBERS):
+        header, ignored = attrs.evolve(header, keys=[_ROW_NUMBERS, *header.keys[1:]]), {*ignored, _ROW_NUMBERS}
     if wrong := find_unknown_columns([key for key in header.keys if key], layout, ignored):
         yield header.line, ValueError(wrong)
         return
@@ -67,9 +72,9 @@ def csv_records(text: str, layout: Layout, ignored: Collection[str]) -> Iterator
             yield line, tuple("" if place is None else cells[place] for place in places)
 
 
-def find_split_thousands(text: str, layout: Layout) -> dict[int, str]:
+def find_split_thousands(text: str, layout: Layout, naming: Naming) -> dict[int, str]:
     """Return a line and a sentence if a comma may have cut every amount before its last three digits, or nothing."""
-    split = find_split_amounts(text, find_header(text, layout), layout, may_be_thousands)
+    split = find_split_amounts(text, find_header(text, layout, naming), layout, may_be_thousands)
     return dict([split] if split else [])
 
 
@@ -88,7 +93,8 @@ def find_split_amounts(
 
     The first ordinary row ends the search.
     """
-    place = header.keys.index(layout.money) if layout.money in header.keys else len(header.keys)
+    money = layout.amounts[0]
+    place = header.keys.index(money) if money in header.keys else len(header.keys)
     following = header.keys[place + 1 : place + 2]
     if header.separator != "," or not following or following[0] in layout.required:
         return None
@@ -106,7 +112,7 @@ def find_split_amounts(
     if not found or counts_up([*dict.fromkeys(rests)] if following[0] == "transaction" else rests):
         return None
     line, whole, rest = found[0]
-    return line, f"{layout.money}: {split_sentence(whole, rest)}"
+    return line, f"{money}: {split_sentence(whole, rest)}"
 
 
 def counts_up(digits: Sequence[str]) -> bool:
@@ -123,7 +129,7 @@ def split_sentence(whole: str, rest: str) -> str:
     )
 
 
-def find_header(text: str, layout: Layout) -> Header:
+def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     """The row that names every column that is required, and most others. Raises ValueError: line and sentence."""
     if not text.strip():
         raise ValueError(1, "the file is empty")
@@ -131,22 +137,23 @@ def find_header(text: str, layout: Layout) -> Header:
     found: Header | None = None
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
-            keys = [] if isinstance(cells, ValueError) else [to_key(cell) for cell in cells]
+            keys = [] if isinstance(cells, ValueError) else [naming.key(cell) for cell in cells]
             if len(known_columns(keys, layout)) > len(known_columns(nearest[1], layout)):
                 nearest = (line, keys)
-                found = Header(line, separator, keys) if set(layout.required) <= set(keys) else None
+                found = None if naming.missing(keys, layout) else Header(line, separator, keys)
     if found is not None:
         return found
     line, keys = nearest
-    missing = [column for column in layout.required if column not in keys]
+    missing = naming.missing(keys, layout)
     named = f" (found {', '.join(filter(None, keys))})" if keys else ""
-    raise ValueError(line, f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}")
+    sentence = f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}"
+    raise ValueError(line, f"{sentence}; {how_to_name(missing)}")
 
 
-def column_names(text: str, layout: Layout) -> Sequence[str]:
+def column_names(text: str, layout: Layout, naming: Naming) -> Sequence[str]:
     """Return the keys of the header, or none if the file has no header: `csv_records` then says what is wrong."""
     try:
-        return find_header(text, layout).keys
+        return find_header(text, layout, naming).keys
     except ValueError:
         return ()
 
@@ -179,7 +186,7 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout) -
     if line < header.line:
         # Of three columns that a payment needs, a title fills fewer. An account needs one, and mostly has a balance.
         fewest = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
-        is_title = sum(not is_blank(cell) for cell in cells) < fewest
+        is_title = sum(not is_blank(cell) for cell in cells) < fewest and not fills_required(cells, keys, layout)
         return (
             None if is_title else f"{layout.item} cannot stand above the column names, which are in line {header.line}"
         )
@@ -190,7 +197,15 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout) -
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
         return f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
     stray = [place for place, cell in enumerate(cells) if place not in named and not is_blank(cell)]
-    return f"column {stray[0] + 1} has no name, and holds {cells[stray[0]]!r}" if stray else None
+    advice = " (if it has the ids, call it tx_id)" if "tx_id" in layout.columns and "tx_id" not in keys else ""
+    return f"column {stray[0] + 1} has no name, and holds {cells[stray[0]]!r}{advice}" if stray else None
+
+
+def fills_required(cells: Sequence[str], keys: Sequence[str], layout: Layout) -> bool:
+    """Whether a row has an amount, and all other required cells of a file that lacks one of these columns."""
+    row = dict(zip(keys, cells, strict=False))
+    number = split_signs(tidy(row.get(layout.amounts[0], "")))[0]
+    return _NUMBER.fullmatch(number) is not None and all(row.get(key) for key in layout.required if key in keys)
 
 
 def why_miscounted(cells: Sequence[str], columns: int, separator: str) -> str:

@@ -1,0 +1,44 @@
+"""Write the numbers of a file as exact texts. No amount is rounded. This module does no I/O."""
+
+import re
+from decimal import Decimal
+from typing import Final
+
+from bankctl.batch.amounts import GROUP_DIGITS
+
+FLOAT_DIGITS_MAX: Final = 15  # a float64 gives back every decimal number of so many digits (DBL_DIG of C)
+FLOAT_MAX: Final = 10 ** (FLOAT_DIGITS_MAX - 2)  # a larger one may have lost its cents
+UNITS: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
+
+_WHOLE: Final = re.compile(r"\s*'?[-+]?[0-9]+(?:[, ][0-9]{3})*(?:\.0)?\s*")
+_FLOAT_OF_INTEGER: Final = re.compile(r"(-?[0-9]{1,15})\.0")
+
+
+def is_whole(text: str) -> bool:
+    """Whether a tool may have written this text for a number of minor units."""
+    return _WHOLE.fullmatch(text) is not None
+
+
+def integer_text(cell: object) -> str:
+    """Return 2.0 as "2". pandas makes floats of all integers in a column that has an empty cell."""
+    match = _FLOAT_OF_INTEGER.fullmatch(text := str(cell))
+    return match[1] if match else text
+
+
+def in_units(cell: object, *, is_minor: bool) -> object:
+    """Return the cell of an amount whose units are known. A number becomes a text. Raises as `exact_text` does."""
+    if isinstance(cell, str):
+        return integer_text(cell.strip()) if is_minor else cell
+    return exact_text(cell) if isinstance(cell, int | float) and not isinstance(cell, bool) else cell
+
+
+def exact_text(number: int | float | Decimal) -> str:
+    """Return a text that has exactly this value, and only one meaning. Raises ValueError: a float is not exact."""
+    exact = Decimal(repr(number) if isinstance(number, float) else number)
+    if isinstance(number, float) and not (abs(number) < FLOAT_MAX and len(exact.as_tuple().digits) <= FLOAT_DIGITS_MAX):
+        raise ValueError(f"the float {number!r} may not be the amount that was meant (round it, or write it as text)")
+    whole, _, fraction = f"{exact:f}".partition(".")
+    fraction = fraction.rstrip("0")
+    if len(fraction) == GROUP_DIGITS:  # 1.255 could also be a number with its thousands set apart
+        fraction += "0"
+    return f"{whole}.{fraction}" if fraction else whole

@@ -1,0 +1,163 @@
+"""The rows of a file as named cells, whatever its format. This module does no I/O.
+
+A `Table` has one of two forms: CSV, or JSON lines. A workbook has become CSV before, and a Parquet file JSON lines, in
+such a way that each line has the number of its row.
+
+Limits: a file has at most FILE_BYTES_MAX, also after that conversion.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeVar
+
+import attrs
+
+from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming, tidy
+from bankctl.batch.source.csv_file import column_names, csv_records
+from bankctl.batch.source.json_file import json_records
+from bankctl.batch.source.numbers import UNITS, in_units, is_whole
+from bankd.textfile import MARKS, NotText, decode
+from bankd.units import byte_size
+
+T = TypeVar("T")
+
+FILE_BYTES_MAX: Final = 512 * 1024 * 1024  # ten million payments
+_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
+
+
+class Unreadable(Exception):
+    """The file as a whole cannot be used. The arguments are why, and what to do."""
+
+
+def too_large(limit_bytes: int) -> Unreadable:
+    return Unreadable(f"is larger than {byte_size(limit_bytes)} when it is unpacked", "cut it into several files")
+
+
+@attrs.frozen
+class Source:
+    """The content of a file, and what the user says about it."""
+
+    content: bytes
+    form: str  # "csv" or "jsonl"
+    naming: Naming = AS_NAMED
+    code_page: str | None = None  # the encoding of a file that is not Unicode
+    mark: str = ""  # the decimal mark
+    units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
+
+    @property
+    def is_csv(self) -> bool:
+        return self.form == "csv"
+
+    @property
+    def has_decimals(self) -> bool:
+        return self.units == "major" if self.units else self.is_csv
+
+    def read(self, read_rows: Callable[["Table"], list[T]], is_ascii: Callable[[T], bool]) -> list[T]:
+        """Decode the file, and return what `read_rows` finds in it. Raises BatchInvalid.
+
+        A file in an unknown encoding is accepted if `is_ascii` is true for all its rows.
+        """
+        try:
+            return read_rows(Table(decode(self.content, self.code_page), self))
+        except NotText as error:
+            hint = "save it as UTF-8, or name its encoding, as in --encoding cp1252"
+            unreadable = BatchInvalid([Fault(error.line, f"column {error.column}: {error} ({hint})")])
+        try:  # What those bytes mean does not matter in a title, or in a column that is ignored.
+            rows = read_rows(self._guessed_table())
+        except BatchInvalid:
+            raise unreadable from None
+        if not all(map(is_ascii, rows)):
+            raise unreadable
+        return rows
+
+    def ignored_options(self, layout: Layout) -> Iterator[str]:
+        """Yield a sentence for each flag that had no effect on a file that was read without a fault."""
+        if self.code_page and self.content.startswith(tuple(mark for mark, _ in MARKS)):
+            yield "--encoding is ignored: the file begins with a byte order mark, which names its encoding"
+        if self.mark and not self.has_decimals:
+            yield "--decimal-mark is ignored: the amounts are minor units"
+        if not self.naming.ignored and not self.naming.renamed:
+            return
+        keys = self.keys(layout)
+        for name in self.naming.ignored:
+            if name in layout.required:
+                yield f"--ignore {name} has no effect: {layout.item} needs this column"
+            elif name not in keys:
+                yield f"--ignore {name} has no effect: the file has no such column"
+        for heading, name in self.naming.renamed.items():
+            if name not in keys:
+                yield f"--column {heading}={name} has no effect: the file has no such column"
+
+    def keys(self, layout: Layout) -> Sequence[str]:
+        try:
+            return Table(decode(self.content, self.code_page), self).keys(layout)
+        except NotText:
+            return self._guessed_table().keys(layout)
+
+    def _guessed_table(self) -> "Table":
+        return Table(self.content.decode("cp1252", errors="replace"), self)
+
+
+@attrs.frozen
+class Table:
+    """The text of a file. Its rows can be read several times, and with several layouts."""
+
+    text: str
+    source: Source
+
+    def keys(self, layout: Layout) -> Sequence[str]:
+        """Return the names of the columns, or none if a CSV file has no header: `records` then has the fault."""
+        naming = self.source.naming
+        if self.source.is_csv:
+            return column_names(self.text, layout, naming)
+        return [*map(naming.key, set(_JSON_KEY.findall(self.text)))]
+
+    def records(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
+        """Yield the line of each row with a cell for each column of the layout, or with what is wrong there."""
+        source = self.source
+        records = (csv_records if source.is_csv else json_records)(self.text, layout, source.naming)
+        if not source.units and not source.naming.supplied:
+            return records
+        return ((line, self._completed(cells, layout)) for line, cells in records)
+
+    def _completed(self, cells: Cells | ValueError, layout: Layout) -> Cells | ValueError:
+        if isinstance(cells, ValueError):
+            return cells
+        row = dict(zip(layout.columns, cells, strict=True))
+        for name, value in self.source.naming.supplied.items():
+            own = "" if row[name] is None else tidy(str(row[name]))
+            if own not in ("", tidy(value)):
+                return ValueError(f"{name}: is {own!r}, and --{name} says {value!r} (correct one of them)")
+            row[name] = value
+        for name in layout.amounts if self.source.units else ():
+            try:
+                row[name] = in_units(row[name], is_minor=self.source.units == "minor")
+            except ValueError as error:
+                return ValueError(f"{name}: {error}")
+        return [*row.values()]
+
+    def require_units(self, layout: Layout) -> None:
+        """Raise BatchInvalid if a file that bankctl wrote may have been converted from its other format.
+
+        Its JSON has 12.50 as the text "1250", and its CSV has 1250.00 with the decimals. Other tools make the number
+        1250 of both. One amount that still has its form decides for the whole file.
+        """
+        if self.source.units:
+            return
+        fault = None
+        for line, cells in self.records(layout):
+            row = {} if isinstance(cells, ValueError) else dict(zip(layout.columns, cells, strict=True))
+            if str(row.get("exponent")) in ("0", "0.0"):  # Both units are the same.
+                continue
+            for name in layout.amounts:
+                cell = row.get(name)
+                if not any(map(str.isdigit, str(cell))):
+                    continue
+                if isinstance(cell, str) and not (self.source.is_csv and is_whole(cell)):
+                    return
+                if fault is None and str(cell).strip("0."):
+                    fault = Fault(
+                        line, f"{name}: another tool has saved this record, and {cell} has two meanings ({UNITS})"
+                    )
+        if fault is not None:
+            raise BatchInvalid([fault])
