@@ -41,6 +41,15 @@ def split_address(text: str, default_port: int | None = None) -> tuple[str, int]
     return host, port
 
 
+def host_name(text: str) -> str:
+    """Return the one spelling of the host in "host" or "host:port": lower case, without a final dot.
+
+    Raises:
+      ValueError: `text` is neither.
+    """
+    return split_address(text, default_port=80)[0].lower().removesuffix(".")
+
+
 def join_address(host: str, port: int) -> str:
     """The one spelling of an address: host:port, IPv6 in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-from bankd.address import join_address, split_address
+from bankd.address import host_name, join_address, split_address
 from bankd.types import NodeId
 from bankd.units import BYTES_PER_UNIT, SECONDS_PER_UNIT, parse_quantity
 
@@ -116,6 +116,17 @@ def parse_seeds(value: object) -> tuple[str, ...]:
     return () if value == [] else parse_addresses(value)
 
 
+def parse_host(value: object) -> str:
+    if isinstance(value, str):
+        with suppress(ValueError):
+            return host_name(value)
+    raise InvalidValue(f'{quoted(value)} is not a host name (write each name in full, as in "bank.example.com")')
+
+
+def parse_hosts(value: object) -> tuple[str, ...]:
+    return () if value == [] else tuple(map(parse_host, parse_list(value)))
+
+
 def parse_labels(value: object) -> tuple[tuple[str, str], ...]:
     """Sorted by key."""
     labels: dict[str, str] = {}
@@ -168,6 +179,7 @@ ADDRESS: Final = Kind("address", parse_address, "")
 OPTIONAL_ADDRESS: Final = optional(ADDRESS)
 ADDRESSES: Final = Kind[tuple[str, ...]]("list of addresses", parse_addresses, (), split_list)
 SEEDS: Final = Kind[tuple[str, ...]]("list of addresses", parse_seeds, (), split_list)
+HOSTS: Final = Kind[tuple[str, ...]]("list of host names", parse_hosts, (), split_list)
 LABELS: Final = Kind[tuple[tuple[str, str], ...]](
     f'list of at most {LABELS_MAX} "key=value"', parse_labels, (), split_list
 )

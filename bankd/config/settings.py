@@ -146,6 +146,12 @@ class ListenSection:
         '`bankd cert node ID --host HOST` makes one. "" means none.',
         default='""',
     )
+    http_hosts: tuple[str, ...] = setting(
+        kinds.HOSTS,
+        "The host names under which listen.http and gateway.http serve their pages, so that no web page can read them by DNS rebinding. "
+        "IP addresses, localhost and the host of that address are always allowed. With [] another name is only logged.",
+        default="[]",
+    )
 
 
 @attrs.frozen

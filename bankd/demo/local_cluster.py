@@ -256,6 +256,7 @@ class LocalCluster:
 
     def _node(self, node_id: NodeId, members: str) -> Process:
         http = f'\nhttp = "{self.http_addresses[node_id]}"' if node_id in self.http_addresses else ""
+        http += '\nhttp_hosts = ["localhost"]' if http else ""
         grpc = f'\ngrpc = "{self.grpc_addresses[node_id]}"' if node_id in self.grpc_addresses else ""
         data_dir = json.dumps(str(self.directory / str(node_id)), ensure_ascii=False)  # TOML has the same escapes.
         sections = {

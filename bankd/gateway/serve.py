@@ -154,11 +154,13 @@ def _http_side(
     if not config.gateway.http:
         return nullcontext()
     from bankd.gateway.pages import Visitors, gateway_pages, serving_pages
+    from bankd.http.hosts import AllowedHosts
     from bankd.http.server import HttpServer
 
     pages = gateway_pages(rpc_handlers, health, certificate)
     tls_context = lambda: None if certificate is None else certificate.context  # noqa: E731
-    server = HttpServer(pages, Visitors(connections).rights_of, tls_context, audit.denial)
+    hosts = AllowedHosts(config.listen.http_hosts, config.gateway.http)
+    server = HttpServer(pages, Visitors(connections).rights_of, tls_context, hosts, audit.denial)
     return serving_pages(config.gateway.http, server)
 
 

@@ -102,11 +102,13 @@ class HttpConnection:
 def _read_request(event: h11.Request) -> Request:
     """Raises ValueError: the target is no path, or has too many fields."""
     target = urlsplit(event.target.decode("ascii"))
-    authorization = dict(event.headers).get(b"authorization", b"").decode("latin-1")
+    headers = dict(event.headers)
+    authorization = headers.get(b"authorization", b"").decode("latin-1")
     scheme, _, token = authorization.partition(" ")
     return Request(
         path=target.path,
         method=event.method.decode("ascii"),
         query=dict(parse_qsl(target.query, max_num_fields=QUERY_FIELDS_MAX)),
         token=token.strip() if scheme.lower() == "bearer" else "",
+        host=headers.get(b"host", b"").decode("latin-1"),
     )

@@ -47,6 +47,7 @@ class Request:
     method: str = "GET"
     query: Mapping[str, str] = attrs.field(factory=dict)
     token: str = attrs.field(default="", repr=False)
+    host: str = ""  # the value of `Host`
 
 
 @attrs.frozen

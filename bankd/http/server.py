@@ -27,6 +27,7 @@ from bankd.auth.callers import LogDenial, name_for_log
 from bankd.auth.roles import PAGES, Rights, check_page
 from bankd.errors import Code, Refusal
 from bankd.http.connection import HttpConnection
+from bankd.http.hosts import HOST_NOT_ALLOWED, AllowedHosts
 from bankd.http.pages import CONNECTIONS_MAX, Page, Request, Response, answer, refuse
 from bankd.tls.names import CertificateName, name_in_certificate
 
@@ -61,12 +62,14 @@ class HttpServer:
         pages: Mapping[str, Page],
         find_rights: FindRights,
         tls_context: Callable[[], SSLContext | None],
+        hosts: AllowedHosts,
         log_denial: LogDenial,
     ) -> None:
-        self._log_denial = log_denial
         self._pages = pages
         self._find_rights = find_rights
         self._tls_context = tls_context
+        self._hosts = hosts
+        self._log_denial = log_denial
         self._connections = 0
         self._streams = 0
         self._waiting: dict[anyio.CancelScope, None] = {}  # connections without a request, the oldest first
@@ -164,9 +167,14 @@ class HttpServer:
 
     def _check(self, request: Request, rights: Rights | None, host: str) -> Refusal | None:
         """Return why this request is denied, and log that. Return None if it is allowed."""
+        who = name_for_log("" if rights is None else rights.caller, has_token=bool(request.token))
+        if not self._hosts.has(request.host):
+            reason = HOST_NOT_ALLOWED.reason if self._hosts.is_enforced else "FOREIGN_HOST_SERVED"
+            self._log_denial(who, host, "page", f"listen.http_hosts lacks the Host {request.host}", reason)
+            if self._hosts.is_enforced:
+                return HOST_NOT_ALLOWED
         denial = check_page(rights, request.path) if request.path in self._pages else None
         if denial is not None:
-            who = name_for_log("" if rights is None else rights.caller, has_token=bool(request.token))
             self._log_denial(who, host, "page", f"{request.path}: {denial.message}", denial.reason)
         return denial
 

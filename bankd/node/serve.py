@@ -173,14 +173,14 @@ async def serve(
 
 def _http_side(process: _Process, more_metrics: Callable[[], Iterable[Any]]) -> AbstractAsyncContextManager[None]:
     """Serve the pages of `listen.http`. Their libraries are loaded only if that address is set."""
-    address, environment = process.config.listen.http, process.environment
-    if not address:
+    section, environment = process.config.listen, process.environment
+    if not section.http:
         return nullcontext()
     from bankd.node.monitor.pages import serving_pages
 
     listen = partial(_listen, environment, process.shutdown)
     return serving_pages(
-        address, listen, process.encryption, process.access, process.health, environment.wall_ns, more_metrics
+        section, listen, process.encryption, process.access, process.health, environment.wall_ns, more_metrics
     )
 
 

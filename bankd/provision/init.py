@@ -43,7 +43,7 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
         if file is not None and len(members) > 1:
             raise UsageError(f"{file} is one file, and each node gets its own: {', '.join(names)} (leave {file} out)")
         values = {name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)}
-    shared = {"cluster.name": cluster}
+    shared = {"cluster.name": cluster, "listen.http_hosts": ["localhost"]}
     write_new_files({name: annotated_file(shared | own) for name, own in values.items()})
     show_outcome("\n".join(next_steps(list(values), list(members), cluster, has_tls=has_tls)))
     return Exit.OK
@@ -88,6 +88,7 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
         host, port = split_address(members[node])
         if port < PORT_MAX and (pages := join_address(host, port + 1)) not in members.values():
             values["listen.http"] = pages
+        values["listen.http_hosts"] = ["localhost", f"[{host}]" if ":" in host else host]
         values |= {"tls.certificate": f"certs/{node}.pem", "tls.key": f"certs/{node}.key", "tls.ca": "certs/ca.pem"}
         values["auth.tokens"] = CALLERS
     return values

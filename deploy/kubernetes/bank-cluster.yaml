@@ -108,6 +108,8 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - {name: BANKD_NODE__DATA_DIR, value: /var/lib/bank-cluster/data}
             - {name: BANKD_LISTEN__ADVERTISE, value: "$(BANKD_NODE__ID).nodes.bank.svc:7401"}
+            # The name under which the pages are served. Probes use IP addresses, which are always allowed.
+            - {name: BANKD_LISTEN__HTTP_HOSTS, value: "$(BANKD_NODE__ID).nodes.bank.svc"}
             - {name: BANKD_TLS__CERTIFICATE, value: "/etc/bank-cluster/certs/$(BANKD_NODE__ID).pem"}
             - {name: BANKD_TLS__KEY, value: "/etc/bank-cluster/certs/$(BANKD_NODE__ID).key"}
             # For `kubectl exec bank-0 -- bankctl`

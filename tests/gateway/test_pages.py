@@ -13,9 +13,9 @@ from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
 pytestmark = pytest.mark.processes
 
 
-def get(secured, path, token=""):
+def get(secured, path, token="", **headers):
     """The status and the text of a page."""
-    request = Request(f"https://{secured.http_address}{path}", headers={"authorization": f"Bearer {token}"})
+    request = Request(f"https://{secured.http_address}{path}", headers={"authorization": f"Bearer {token}", **headers})
     try:
         with urlopen(request, timeout=DEADLINE_S, context=ssl.create_default_context(cafile=secured.ca)) as answer:
             return answer.status, answer.read().decode()
@@ -34,3 +34,9 @@ def test_a_node_says_who_may_read_the_metrics(secured):
         status, text = get(secured, "/metrics", TOKENS[role])
         assert status == 200
         assert "bank_gateway_ready 1.0" in text
+
+
+def test_pages_are_served_only_under_the_listed_names(secured):
+    assert get(secured, "/livez", host="gateway.example")[0] == 200
+    status, text = get(secured, "/livez", host="evil.example")
+    assert (status, text.startswith("error: HOST_NOT_ALLOWED")) == (403, True)

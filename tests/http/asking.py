@@ -21,7 +21,7 @@ class Asker:
         """Ask for a page on this connection, and read all of it."""
         if token:
             headers["authorization"] = f"Bearer {token}"
-        await self.send(h11.Request(method=method, target=path, headers=[("host", "n1"), *headers.items()]))
+        await self.send(h11.Request(method=method, target=path, headers=list({"host": "n1", **headers}.items())))
         await self.send(h11.EndOfMessage())
         head = await self.receive()
         pieces = []

@@ -13,6 +13,7 @@ import trio.testing
 from bankd.auth import roles
 from bankd.auth.roles import Rights, Role
 from bankd.http.connection import HEAD_BYTES_MAX, SEND_S_MAX
+from bankd.http.hosts import AllowedHosts
 from bankd.http.pages import CONNECTIONS_MAX, Response, json_response, text_response
 from bankd.http.server import ACCEPT_PAUSE_S, PAGE_PAUSE_S_MIN, REQUEST_S_MAX, STRANGER_S_MAX, STREAMS_MAX, HttpServer
 from bankd.node.monitor.pages import TrioStream
@@ -65,9 +66,14 @@ class Visitors:
 
 
 @asynccontextmanager
-async def serving(pages=PAGES, denials=None):
+async def serving(pages=PAGES, denials=None, hosts=()):
     denials = [] if denials is None else denials
-    visitors, server = Visitors(), HttpServer(pages, find_rights, lambda: None, lambda *line: denials.append(line))
+    visitors, server = (
+        Visitors(),
+        HttpServer(
+            pages, find_rights, lambda: None, AllowedHosts(hosts, "n1:7402"), lambda *line: denials.append(line)
+        ),
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.run, visitors.accept)
         yield visitors
@@ -239,7 +245,7 @@ def test_asyncio_runs_the_same_server():
     """On real sockets, as the gateway does."""
 
     async def main():
-        server = HttpServer(PAGES, find_rights, lambda: None, lambda *line: None)
+        server = HttpServer(PAGES, find_rights, lambda: None, AllowedHosts((), "n1:7402"), lambda *line: None)
         listeners = await anyio.create_tcp_listener(local_host="127.0.0.1")
         async with listeners, anyio.create_task_group() as tasks:
             tasks.start_soon(server.run, listeners.listeners[0].accept)
@@ -267,3 +273,25 @@ async def test_error_does_not_repeat_a_malformed_line_with_a_token(autojump_cloc
         stream = visitors.connect().stream
         await stream.send(b"GET /secret HTTP/1.1\r\nhost: n1\r\nauthorization : Bearer bank_secret\r\n\r\n")
         assert (await stream.receive()).endswith(b"this is no request that can be read: illegal header line\n")
+
+
+ALLOWED_HOSTS = ["bank.example", "BANK.example.:8443", "n1:7402", "localhost:9", "10.0.0.1:7402", "[::1]:7402", "[::1]"]
+FOREIGN_HOSTS = ["evil.example:7402", "bank.example.evil.example", "127.0.0.1.evil.example", "localhost@evil", "a:b"]
+
+
+@pytest.mark.parametrize(
+    ("listed", "status", "reason"), [(["bank.example"], 403, "HOST_NOT_ALLOWED"), ([], 200, "FOREIGN_HOST_SERVED")]
+)
+async def test_foreign_host_is_logged_and_with_a_list_refused(autojump_clock, listed, status, reason):
+    async with serving(denials=(denials := []), hosts=listed) as visitors:
+        asker = visitors.connect()
+        for host in ALLOWED_HOSTS if listed else ALLOWED_HOSTS[2:]:
+            assert (await asker.get("/open", host=host)).status == 200
+        for host in FOREIGN_HOSTS:
+            assert (await asker.get("/secret", host=host, token="op")).status == status
+        probe = visitors.connect().stream
+        await probe.send(b"GET /open HTTP/1.0\r\n\r\n")
+        assert (await probe.receive()).startswith(b"HTTP/1.1 200")
+    assert [line[3:] for line in denials] == [
+        (f"listen.http_hosts lacks the Host {one}", reason) for one in FOREIGN_HOSTS
+    ]

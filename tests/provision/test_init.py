@@ -35,6 +35,7 @@ def test_after_the_printed_commands_each_node_has_a_complete_configuration(
         assert (config.node.id, config.listen.address) == (f"n{number}", address)
         assert config.listen.http == f"{address[:-1]}{int(address[-1]) + 1}", "the next port, with TLS"
         assert (config.tls.takes_plaintext, config.auth.required, config.cluster.name) == (False, True, "bank")
+        assert config.listen.http_hosts == ("localhost", address.partition(":")[0])
         assert len(config.cluster.bootstrap) == 3
         assert config.log.format == "auto", "JSON where no person reads along"
         assert main(["check", f"n{number}.toml"]) == 0

@@ -16,6 +16,8 @@ from anyio.abc import ByteStream, SocketAttribute
 from prometheus_client import Metric
 
 from bankd.auth.roles import Rights
+from bankd.config.settings import ListenSection
+from bankd.http.hosts import AllowedHosts
 from bankd.http.metrics import metrics_page
 from bankd.http.pages import Page, Request, Response, json_response, refuse, text_response
 from bankd.http.server import HttpServer
@@ -64,7 +66,7 @@ def _verdict(why_not: str) -> Response:
 
 @asynccontextmanager
 async def serving_pages(
-    address: str,
+    section: ListenSection,
     listen: Callable[[str], Awaitable[Listeners | None]],
     encryption: Encryption,
     access: Access,
@@ -77,14 +79,15 @@ async def serving_pages(
     Raises:
       AddressUnusable: `listen` cannot have its address.
     """
+    address = section.http
     listeners = await listen(address) or []
 
     async def find_rights(token: str, owner: CertificateName | None) -> Rights | None:
         return access.rights_by(token, owner)
 
     dashboard = Dashboard(health, wall_ns)
-    pages = node_pages(health, dashboard, more_metrics)
-    server = HttpServer(pages, find_rights, encryption.accepting_context, access.audit.denial)
+    pages, hosts = node_pages(health, dashboard, more_metrics), AllowedHosts(section.http_hosts, address)
+    server = HttpServer(pages, find_rights, encryption.accepting_context, hosts, access.audit.denial)
     log.info("pages_served address=%s", address)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dashboard.run)

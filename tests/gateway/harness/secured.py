@@ -85,6 +85,7 @@ def run_secured(folder):
         process.start()
         tls_address, http_address = (free_address().replace("127.0.0.1", "localhost") for _ in range(2))
         gateway_settings = f'listen_tls = "{tls_address}"\nhttp = "{http_address}"\n[tls]\n{tls_section(gateway_files)}'
+        gateway_settings += '\n[listen]\nhttp_hosts = ["Gateway.example."]'
         with GatewayProcess(folder, cluster.endpoints, settings=gateway_settings) as gateway:
             with gateway.channel() as channel:
                 assert SERVING in watch(channel)  # a leader is known
