@@ -100,7 +100,8 @@ class AccountOperations(Client, Protocol):
 
         Up to 256 requests are in progress, and each has `timeout_s` seconds. Once one has got no outcome from the
         ledger, no further one starts: these have an `Unavailable` with the reason "NOT_SENT". For accounts with a
-        currency or settings, pass `legs.open` to `submit_many`.
+        currency or settings, pass `legs.open` to `submit_many`. An error is true, too, so test each result with
+        `isinstance(result, BankError)`.
 
         Raises:
           InvalidArgument: a request is invalid. `metadata["row"]` is its number, counted from 0. Nothing was sent.

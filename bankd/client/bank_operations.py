@@ -103,6 +103,8 @@ class BankOperations(Client, Protocol):
     ) -> Transfer:
         """Move money as `transfer` does, but return a failure in `Transfer.error` instead of raising it.
 
+        Test the result's `ok`. The result itself is true even after a failure, and then gives a RuntimeWarning.
+
         Raises:
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
         """

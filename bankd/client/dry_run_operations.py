@@ -14,6 +14,7 @@ from bankd.client.core.openings import AccountRequest as AccountRequest  # store
 from bankd.client.core.openings import openings
 from bankd.client.core.pending import Call
 from bankd.client.operations import Client, countdown, mode_of, run
+from bankd.client.result_parts import warn_of_truth
 from bankd.client.results import Account, Transfer, TransferRequest
 from bankd.client.transaction_results import Transaction, TransactionRequest
 from bankd.core.ledger.commands import SubmitTransactions
@@ -42,6 +43,12 @@ class DryRunResult:
     index: int
     last_index: int
     denied: bool = False  # this caller may not send all of the writes; the results are those for a caller that may
+
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if one of the writes would fail."""
+        if self.denied or any(isinstance(one, BankError) or getattr(one, "error", None) for one in self.results):
+            warn_of_truth("a write of this dry run would fail", "`.denied` and each of `.results`")
+        return True
 
 
 class DryRunOperations(Client, Protocol):

@@ -1,6 +1,7 @@
 """Offer what the results of all calls are made of, and the parts of their JSON (see results.py)."""
 
 import time
+import warnings
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NoReturn, TypeAlias, TypeVar
 
@@ -71,6 +72,21 @@ def beyond_status(error: BankError | None) -> str | None:
     """Return what is compared of a result's error: its reason, unless the status says as much."""
     is_told = isinstance(error, TransferRefused) and f"COMMITTED_{error.reason}" in TransferStatus.__members__
     return None if error is None or is_told else error.reason
+
+
+# An attribute of the `error` of a refused write. A row that was read has the same fields, and must differ in none.
+OF_WRITE: Final = "_of_write"
+
+
+def warn_if_failed_write(status: TransferStatus, error: BankError | None) -> None:
+    """Warn the caller of a result's `__bool__`. A row that was read always has a recorded status."""
+    if error is not None and (status is TransferStatus.UNKNOWN or hasattr(error, OF_WRITE)):
+        warn_of_truth(f"this write is not ok ({error.reason})", "`.ok`", stacklevel=4)
+
+
+def warn_of_truth(what: str, instead: str, stacklevel: int = 3) -> None:
+    """Warn the caller of a result's `__bool__`. The text names no id, so Python shows it once for a line of code."""
+    warnings.warn(f"{what}, but its result counts as true: test {instead} instead", RuntimeWarning, stacklevel)
 
 
 _REASONS: Final[Mapping[TransferStatus, Reason]] = {

@@ -29,6 +29,7 @@ from bankd.client.result_parts import (
     rfc3339,
     setting_json,
     use_json,
+    warn_if_failed_write,
     without_none,
 )
 from bankd.core.columns import values_of
@@ -121,6 +122,11 @@ class Transfer:
     keep_open: bool = False  # it is a capture with `final=False`
     expires_ns: int | None = None  # when a hold that took effect is due; None: never
     exceeded: LimitUse | None = None  # with VELOCITY_EXCEEDED, the limit and what was used of it
+
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
+        warn_if_failed_write(self.status, self.error)
+        return True
 
     @property
     def ok(self) -> bool:

@@ -63,6 +63,8 @@ class TransactionOperations(Client, Protocol):
     ) -> Transaction:
         """Make a transaction as `submit` does, but return a failure in `Transaction.error` instead of raising it.
 
+        Test the result's `ok`. The result itself is true even after a failure, and then gives a RuntimeWarning.
+
         Raises:
           InvalidArgument: the transaction is invalid whatever the ledger holds, and its id stays unused.
         """

@@ -15,6 +15,7 @@ from bankd.client.result_parts import (
     holds_json,
     reason_of,
     rfc3339,
+    warn_if_failed_write,
     without_none,
 )
 from bankd.client.results import Account, Transfer
@@ -66,6 +67,11 @@ class Transaction:
     labels: Mapping[str, str] = NO_FIELDS
     caller: str = attrs.field(default="", eq=False)  # the authenticated caller that first sent it
     repeated: bool = attrs.field(default=False, eq=False)  # the id was recorded before, and nothing moved now
+
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
+        warn_if_failed_write(self.status, self.error)
+        return True
 
     @property
     def ok(self) -> bool:

@@ -12,17 +12,21 @@ These payments are looked up in both ledgers. What they do not explain is a real
 """
 
 import asyncio
+import logging
 from datetime import datetime
 from typing import Final
 
 import attrs
 
 from bankd.client import LINEARIZABLE, Account
+from bankd.client.result_parts import warn_of_truth
 from bankd.temporal.clusters import Clusters, Payment, credit_id, parse_settlement_account, settlement_account
 from bankd.temporal.steps import Step
 from bankd.types import LegKind
 
 LOOKUPS_MAX: Final = 200  # at the same time
+
+log = logging.getLogger(__name__)
 
 
 @attrs.frozen
@@ -59,6 +63,12 @@ class Reconciliation:
     settlements: tuple[Settlement, ...]
     under_way: tuple[UnderWay, ...]
 
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if it is not `ok`."""
+        if not self.ok:
+            warn_of_truth("this reconciliation has found a difference", "`.ok`")
+        return True
+
     @property
     def ok(self) -> bool:
         """Whether no settlement has a difference."""
@@ -68,6 +78,8 @@ class Reconciliation:
 async def reconcile(clusters: Clusters) -> Reconciliation:
     """Compare the settlement accounts of all clusters. It only reads the ledgers, and payments may flow meanwhile.
 
+    If it finds no settlement account, the result is `ok` and has no `settlements`, and a warning is logged.
+
     Raises:
       BankError: a cluster did not answer.
     """
@@ -76,6 +88,9 @@ async def reconcile(clusters: Clusters) -> Reconciliation:
         async for account in clusters.iter_settlements(name):
             peer, currency = parse_settlement_account(account.account)
             pairs.add((min(name, peer), max(name, peer), currency))
+    if not pairs:
+        advice = "check the names in Clusters, and that the tokens may read settlement:"
+        log.warning("nothing was reconciled, because no cluster has a settlement account for another (%s)", advice)
     found = [await _reconcile_pair(clusters, *pair) for pair in sorted(pairs)]
     under_way = sorted((one for _, some in found for one in some), key=lambda one: one.since)
     return Reconciliation(tuple(settlement for settlement, _ in found), tuple(under_way))

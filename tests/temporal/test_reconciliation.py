@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from bankd.client import NEVER, NO_FLOOR
-from bankd.temporal import reconcile
+from bankd.temporal import Clusters, reconcile
 from tests.temporal.banks import BACK, OF_EU, OF_US, PAYMENT, Watched, on_asyncio, two_banks
 
 
@@ -25,6 +25,22 @@ async def test_payments_under_way_are_listed_with_their_next_step():
         [settlement] = report.settlements
         assert (settlement.clusters, settlement.balances, settlement.in_transit) == (("eu", "us"), (-7, -23), 30)
         assert report.ok
+
+
+@on_asyncio
+async def test_difference_warns_if_the_report_is_used_as_a_truth_value():
+    async with two_banks() as banks:
+        assert await reconcile(banks.clusters)
+        await banks.us.transfer(OF_EU, "us:bob", 1)
+        with pytest.warns(RuntimeWarning, match="has found a difference"):
+            assert await reconcile(banks.clusters)
+
+
+@on_asyncio
+async def test_clusters_under_wrong_names_are_not_reconciled_in_silence(caplog):
+    async with two_banks() as banks:
+        assert (await reconcile(Clusters({"EU": banks.eu, "US": banks.us}, {}))).settlements == ()
+    assert "nothing was reconciled" in caplog.text
 
 
 STEPS = ("hold", "credit", "capture")

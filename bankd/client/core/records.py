@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from bankd.client.core.refusals import recorded_error
 from bankd.client.hold_results import Hold, new_hold
-from bankd.client.result_parts import NO_FIELDS, Fields, fast_maker
+from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker
 from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
@@ -98,6 +98,12 @@ def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
     if not recorded.ok:
         object.__setattr__(recorded, "error", recorded_error(recorded, reason))
     return recorded
+
+
+def refused_write(sent: Transfer, reason: Reason) -> Transfer:
+    """Do the same for the result of a write that was refused. It warns if it is used as a truth value."""
+    setattr(with_refusal(sent, reason).error, OF_WRITE, True)
+    return sent
 
 
 def transaction_of(records: Sequence[TransferRecord]) -> Transaction:

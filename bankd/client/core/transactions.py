@@ -15,7 +15,7 @@ from bankd.client.core.arguments import notes, packed_labels, text, whole
 from bankd.client.core.batches import Row
 from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call
-from bankd.client.core.records import fields_of, with_refusal
+from bankd.client.core.records import fields_of, refused_write
 from bankd.client.core.refusals import id_conflict
 from bankd.client.result_parts import open_class
 from bankd.client.results import Transfer
@@ -172,7 +172,7 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[s
     rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
     found: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
     rows[done.leg - 1] = cause = attrs.evolve(rows[done.leg - 1], status=reason.status, **found)
-    rows = [with_refusal(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
+    rows = [refused_write(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
     return _transaction(sent, done, reason.status, rows, cause.error)
 
 

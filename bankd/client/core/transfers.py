@@ -13,7 +13,7 @@ from bankd.client.core.arguments import whole
 from bankd.client.core.batches import Row
 from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call, T
-from bankd.client.core.records import with_refusal
+from bankd.client.core.records import refused_write
 from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.results import Transfer, new_transfer
 from bankd.core.columns import NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
@@ -210,4 +210,4 @@ def _correct(transfer: Transfer, outcome: int, detail: RowDetail | None) -> None
         _set(transfer, "error", error)
     elif outcome != _OK:
         _set(transfer, "status", TransferStatus(outcome))
-        with_refusal(transfer, (detail and detail.reason) or Reason(outcome))
+        refused_write(transfer, (detail and detail.reason) or Reason(outcome))

@@ -8,6 +8,7 @@ from typing import Final
 from bankd.client.core.call_errors import NOT_SENT
 from bankd.client.core.columns.batches import Answer
 from bankd.client.core.transfers import TransferBatch
+from bankd.client.result_parts import warn_of_truth
 from bankd.client.results import Transfer
 from bankd.errors import BankError, Unavailable
 from bankd.json_result import Json, json_result
@@ -35,6 +36,12 @@ class TransferResults:
 
     def __len__(self) -> int:
         return sum([len(batch.command) for batch in self._batches])
+
+    def __bool__(self) -> bool:
+        """Return whether there are rows, with a RuntimeWarning if the result is not `ok`."""
+        if not self.ok:
+            warn_of_truth("some rows of this write are not ok", "`.ok`")
+        return len(self) > 0
 
     def __repr__(self) -> str:
         return f"<TransferResults of {len(self)} rows: {len(self.refused)} refused, {len(self.undecided)} undecided>"
