@@ -1,7 +1,8 @@
-"""Let web frameworks turn the results of a client into JSON, without importing any of them.
+"""Give the results of a client their JSON and their repr.
 
-FastAPI calls `dict()` on a value that it does not know. If a route has a return annotation, it asks pydantic for a
-schema of that type instead. Both get what `to_dict` returns.
+Web frameworks can turn them into JSON, although none of them is imported here. FastAPI calls `dict()` on a value that
+it does not know. If a route has a return annotation, it asks pydantic for a schema of that type instead. Both get what
+`to_dict` returns.
 """
 
 from enum import Enum
@@ -17,7 +18,8 @@ _Class = TypeVar("_Class", bound=type)
 def json_result(cls: _Class) -> _Class:
     """Add the methods that let a web handler return an instance as it is. A class keeps its own `to_dict`.
 
-    A value class also loads the pickles of older versions, whose missing fields get their defaults.
+    A value class also loads the pickles of older versions, whose missing fields get their defaults. Its repr has
+    only the fields that say something.
 
     This is a decorator because the base classes of a public class are part of the released interface.
     """
@@ -31,9 +33,21 @@ def json_result(cls: _Class) -> _Class:
     }
     if attrs.has(cls):
         methods["__setstate__"] = _set_state
+        methods["__repr__"] = short_repr
     for name, method in methods.items():
         setattr(cls, name, method)
     return cls
+
+
+def short_repr(self: Any) -> str:
+    """Return the repr of a value without the fields that are unknown, are empty texts, or have their defaults."""
+    values = [(field, getattr(self, field.name)) for field in attrs.fields(type(self)) if field.repr]
+    shown = [
+        f"{field.name}={f'{type(value).__name__}.{value.name}' if isinstance(value, Enum) else repr(value)}"
+        for field, value in values
+        if not any(type(value) is type(nothing) and value == nothing for nothing in (None, "", field.default))
+    ]
+    return f"{type(self).__name__}({', '.join(shown)})"
 
 
 def _set_state(self: Any, state: dict[str, Any]) -> None:

@@ -22,12 +22,12 @@ from bankd.client.results import Account, Transfer
 from bankd.core.ledger.commands import Leg
 from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
-from bankd.json_result import Json, json_result
+from bankd.json_result import Json, json_result, short_repr
 from bankd.types import Currency, Reason, TransferStatus
 from bankd.units import to_datetime
 
 
-@attrs.frozen
+@attrs.frozen(repr=False)
 class TransactionRequest:
     """One transaction for `submit_many`, with the arguments of `submit`.
 
@@ -40,6 +40,8 @@ class TransactionRequest:
     reference: str = attrs.field(default="", converter=takes_text)
     value_date: date | str | None = None
     labels: Mapping[str, TextLike] | None = None
+
+    __repr__ = short_repr
 
 
 @json_result

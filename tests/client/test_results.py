@@ -170,3 +170,16 @@ def test_status_in_the_pickle_of_an_older_version_gets_the_defaults_of_newer_fie
     status = ClockStatus.__new__(ClockStatus)
     status.__setstate__({"verdict": "agrees"})
     assert status == ClockStatus("agrees")
+
+
+def test_repr_has_only_the_fields_that_say_something(bank):
+    bank.create_account("ann", initial_balance=100)
+    bank.create_account("bob")
+    paid = bank.transfer("ann", "bob", 100, tx_id="t", memo="rent")
+    assert repr(paid) == (
+        "Transfer(tx_id='t', source='ann', target='bob', amount=100, status=TransferStatus.COMMITTED_OK, "
+        f"index={paid.index}, time_ns={paid.time_ns}, memo='rent')"
+    )
+    assert "error=InsufficientFunds('ann had 0, " in repr(bank.try_transfer("ann", "bob", 1))
+    assert repr(bank.get_account("ann")).startswith("Account(account='ann', balance=0, initial_balance=100, ")
+    assert "floor" not in repr(bank.get_account("ann")) + repr(bank.trial_balance())
