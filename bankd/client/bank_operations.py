@@ -233,6 +233,7 @@ class BankOperations(Client, Protocol):
         references: object = None,
         reverses: object = None,
         currencies: object = None,
+        value_dates: object = None,
         batch_size: IntLike = BATCH_SIZE,
         timeout_s: float | None = None,
     ) -> "TransferResults":
@@ -240,7 +241,11 @@ class BankOperations(Client, Protocol):
 
         A column is a list, a numpy array, or a column of pandas, Polars or Arrow. Rows are paired by position. A single
         value in place of a column counts for every row, except in `tx_ids`. Amounts are integers of minor units, and
-        all other values are texts. In `memos`, `references`, `reverses` and `currencies`, a row may lack its value.
+        the other values are texts. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a row may lack
+        its value.
+
+        A value date is a date, a text such as "2026-11-30", or a midnight without a time zone. Rows with value dates
+        travel as transactions, which is slower and needs cluster version 7.
 
         Without `tx_ids` the client makes ids, which are in the result. A call that is cancelled or interrupted has no
         result, so only ids that you pass make it safe to repeat such a call.
@@ -259,7 +264,7 @@ class BankOperations(Client, Protocol):
 
         required = {"sources": sources, "targets": targets, "amounts": amounts}
         others = {"memos": memos, "references": references, "reverses": reverses, "currencies": currencies}
-        columns = reading.read_columns({**required, "tx_ids": tx_ids, **others})
+        columns = reading.read_columns({**required, "tx_ids": tx_ids, **others, "value_dates": value_dates})
         made = batches.batches(columns, batch_size, self._driver.make_ids)
         answers = await self._driver.run_batches(made, self._options.limit_s(timeout_s), batches.PACE)
         return results.TransferResults([batch.transfers for batch in made], answers)

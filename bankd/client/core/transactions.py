@@ -128,11 +128,12 @@ def batches(
     batch_size = whole("batch_size", batch_size)
     if not 1 <= batch_size <= BATCH_LEGS_MAX:
         raise ValueError(f"batch_size must be 1 to {BATCH_LEGS_MAX} legs, not {batch_size}")
-    made = _batches((_numbered_row(*one, make_id) for one in enumerate(requests)), batch_size)
+    made = gather((_numbered_row(*one, make_id) for one in enumerate(requests)), batch_size)
     return list(made) if isinstance(requests, Sequence) else made
 
 
-def _batches(rows: Iterable[TransactionRow], legs_max: int) -> Iterator[TransactionBatch]:
+def gather(rows: Iterable[TransactionRow], legs_max: int) -> Iterator[TransactionBatch]:
+    """Yield requests that have at most `legs_max` legs, or a single transaction."""
     gathered: list[TransactionRow] = []
     legs = size = 0
     for row in rows:

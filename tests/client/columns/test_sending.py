@@ -3,12 +3,18 @@
 import pickle
 import subprocess
 import sys
+from datetime import date, datetime
 
 import attrs
+import numpy as np
+import pandas as pd
+import polars as pl
+import pyarrow as pa
 import pytest
 
 from bankd.client import TransferRequest
 from bankd.client.core.batches import BATCHES_AHEAD_MAX
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.embedded import open_bank
 from bankd.errors import Code, InvalidArgument, OutcomeUnknown, Refusal
 from tests.client.every_client import every_client
@@ -119,3 +125,56 @@ def test_lists_load_no_library_of_columns(server):
         "print(sorted({'numpy', 'pandas', 'polars', 'pyarrow'} & sys.modules.keys()))"
     )
     assert subprocess.check_output([sys.executable, "-c", program, server.address], text=True) == "[]\n"
+
+
+DAY = date(2026, 11, 30)
+DAYS = {
+    "dates": lambda: [DAY, None],
+    "texts": lambda: ["2026-11-30", ""],
+    "numpy days": lambda: np.array([DAY, None], "datetime64[D]"),
+    "numpy nanoseconds": lambda: np.array([DAY, None], "datetime64[ns]"),
+    "pandas": lambda: pd.to_datetime(pd.Series(["2026-11-30", None])),
+    "polars": lambda: pl.Series([DAY, None]),
+    "arrow": lambda: pa.array([DAY, None]),
+}
+
+
+@pytest.mark.parametrize("days", DAYS.values(), ids=DAYS)
+def test_value_dates_are_recorded(client, server, days):
+    server.reads = CLUSTER_VERSION_NEWEST
+    done = client.transfer_columns("a", "b", [1, 2], value_dates=days())
+    assert [client.get_transfer_status(tx_id).value_date for tx_id in done.tx_ids] == [DAY, None]
+
+
+@pytest.mark.parametrize("day", [DAY, np.datetime64(DAY, "ns")])
+def test_rows_with_a_value_date_have_the_results_of_single_transfers(bank, day):
+    bank.create_account("ann", initial_balance=100)
+    bank.create_account("bob")
+    bank.create_account("cold", state="frozen")
+    bank.transfer("ann", "bob", 1, tx_id="taken")
+    ids, targets = ["paid", "poor", "frozen", "typo", "taken"], ["bob", "bob", "cold", "eve", "bob"]
+    amounts = [10, 500, 1, 1, 1]
+    for repeated in (False, True):
+        done = bank.transfer_columns("ann", targets, amounts, tx_ids=ids, memos="m", value_dates=day, batch_size=2)
+        assert done.reasons == ["OK", "INSUFFICIENT_FUNDS", "ACCOUNT_FROZEN", "INVALID_ACCOUNT", "ID_CONFLICT"]
+        assert done.repeated == [repeated] * 4 + [False]
+    rows = zip(ids, targets, amounts, strict=True)
+    singles = [bank.try_transfer("ann", to, amount, tx_id=id_, memo="m", value_date=DAY) for id_, to, amount in rows]
+    assert done.transfers() == singles
+    assert list(done.refused.values()) == singles[1:]
+
+
+def test_dated_rows_are_not_repeated_after_the_clients_own_retry(client, server):
+    server.reads = CLUSTER_VERSION_NEWEST
+    server.script(DropAfter())
+    done = client.transfer_columns("a", "b", [1, 2], value_dates=DAY)
+    assert (done.ok, done.repeated, client.get_balance("b").balance) == (True, [False, False], 3)
+
+
+@pytest.mark.parametrize(
+    ("day", "error"), [("30.11.2026", InvalidArgument), (datetime(2026, 11, 30, 9), TypeError), (20261130, TypeError)]
+)
+def test_invalid_value_date_names_its_row_and_nothing_is_sent(client, server, day, error):
+    with pytest.raises(error, match="row 2 of value_dates"):
+        client.transfer_columns("a", "b", 1, value_dates=[DAY, DAY, day], batch_size=2)
+    assert server.requests == []

@@ -7,12 +7,13 @@ import attrs
 
 from bankd.client.core.argument_types import IntLike
 from bankd.client.core.batches import Pace
+from bankd.client.core.columns.dated import DatedBatch, dated_batches
 from bankd.client.core.pending import Call
 from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, judge_batch
 from bankd.core.columns import OPTIONAL
 from bankd.core.ledger import validation
 from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
-from bankd.errors import BankError, Refusal
+from bankd.errors import BankError, InvalidArgument, Refusal
 from bankd.wire.refusal_codec import to_error
 
 PACE: Final = Pace(stops_at_failure=True)
@@ -36,17 +37,23 @@ class ColumnBatch:
         return [error]
 
 
-def batches(columns: SubmitTransfers, batch_size: IntLike, make_ids: Callable[[int], list[str]]) -> list[ColumnBatch]:
+def batches(
+    columns: SubmitTransfers, batch_size: IntLike, make_ids: Callable[[int], list[str]]
+) -> list[ColumnBatch | DatedBatch]:
     """Return the requests for all rows. If `columns` has no ids, they are made. Raises InvalidArgument."""
-    batch_size, made = check_batch_size(batch_size), []
+    batch_size, made = check_batch_size(batch_size), list[ColumnBatch | DatedBatch]()
     for first in range(0, len(columns.amounts), batch_size):
         part = columns.slice(first, first + batch_size)
         tx_ids = part.tx_ids or make_ids(len(part.amounts))
         optional = {name: values for name, values in part.optional.items() if any(values)}
+        days = optional.pop("value_date", None)
         part = attrs.evolve(columns_of(tx_ids, part.sources, part.targets, part.amounts), optional=optional)
         if (refusal := judge_batch(part, first, has_made_ids=not columns.tx_ids)) is not None:
             raise to_error(_with_column(refusal, columns))
-        made.append(ColumnBatch(TransferBatch(part)))
+        try:
+            made += [ColumnBatch(TransferBatch(part))] if days is None else dated_batches(part, days, first)
+        except InvalidArgument as error:
+            raise to_error(_with_column(error.refusal, columns)) from None
     return made
 
 
@@ -61,6 +68,7 @@ def _with_column(refusal: Refusal, columns: SubmitTransfers) -> Refusal:
         validation.CLIENT_TX_ID_INVALID: "tx_ids",
         validation.AMOUNT_NOT_POSITIVE: "amounts",
         validation.AMOUNT_OUT_OF_RANGE: "amounts",
+        "VALUE_DATE_INVALID": "value_dates",
         **{f"{column.name.upper()}_INVALID": column.plural for column in OPTIONAL},
     }.get(refusal.reason, "targets" if is_source_valid else "sources")
     message = f"row {row} of {name}: {refusal.message.removeprefix(f'row {row}: ')}"

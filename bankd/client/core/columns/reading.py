@@ -7,15 +7,17 @@ float or Decimal for an amount.
 
 import sys
 from collections.abc import Callable, KeysView, Mapping, Sequence, ValuesView
+from datetime import datetime, time
 from typing import Any, Final
 
-from bankd.client.core.arguments import money, text
-from bankd.core.columns import OPTIONAL
+from bankd.client.core.arguments import day, money, text
+from bankd.core.columns import OPTIONAL, STORED
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.validation import COLUMNS_UNEQUAL, refuse
 from bankd.wire.refusal_codec import to_error
 
-_OPTIONAL: Final = {column.plural: column for column in OPTIONAL}
+_DAYS: Final = "value_dates"
+_OPTIONAL: Final = {column.plural: column for column in OPTIONAL} | {_DAYS: STORED["value_date"]}
 _TO_LIST: Final = ("to_pylist", "tolist", "to_list")  # of Arrow; of numpy, pandas and `array`; of Polars
 _TIME_KINDS: Final = ("m", "M")  # of numpy's timedelta64 and datetime64, whose `tolist` may return integers
 _MISSING_TYPES: Final = frozenset({"NoneType", "NAType", "NaTType"})
@@ -30,6 +32,7 @@ def read_columns(given: Mapping[str, object]) -> SubmitTransfers:
     """Return the arguments of `transfer_columns` as one batch of any size, whose values are not validated yet.
 
     `given` has the arguments by name. The batch has no ids if `tx_ids` is None. It shares no list with the caller.
+    Value dates are texts in the optional column "value_date", which no node takes in such a batch (dated.py).
 
     Raises:
       TypeError: an argument or a value has the wrong type, or a value is missing.
@@ -52,7 +55,9 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
     """Return the values of a column in a new list, or None if `given` is a single value."""
     if isinstance(given, str | bytes) or getattr(given, "ndim", None) == 0:
         return None
-    if getattr(getattr(given, "dtype", None), "kind", None) in _TIME_KINDS:
+    if name == _DAYS:
+        given = _in_microseconds(given)
+    elif getattr(getattr(given, "dtype", None), "kind", None) in _TIME_KINDS:
         raise TypeError(f"{name} is a column of times ({given.dtype}), not of {_wanted(name)}")
     if hasattr(getattr(given, "type", None), "index_type") and hasattr(given, "to_pylist"):
         given = given.cast(given.type.value_type)  # Arrow takes 50 times as long to list a dictionary
@@ -65,6 +70,12 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
         kinds = "a list, an array, or a column of pandas, Polars or Arrow"
         raise TypeError(f"{name} must be one column ({kinds}), not {type(given).__name__}")
     return None
+
+
+def _in_microseconds(given: Any) -> Any:
+    """Return times of numpy in a unit that it converts to datetimes. Nanoseconds would become integers."""
+    is_of_numpy = type(given).__module__ == "numpy" and given.dtype.kind == "M"
+    return given.astype("datetime64[us]") if is_of_numpy else given
 
 
 def _count_rows(lists: Mapping[str, list[Any]]) -> int:
@@ -110,12 +121,14 @@ def _plain(name: str, values: list[Any]) -> list[Any]:
 def _single(name: str, value: object) -> object:
     """Return a value that counts for every row."""
     kind, convert = _converter(name)
+    if name == _DAYS and type(value).__name__ == "datetime64":
+        value = _in_microseconds(value).item()
     return kind() if name in _OPTIONAL and _is_missing(value) else convert(name, value)
 
 
 def _converter(name: str) -> tuple[type, Callable[[str, object], object]]:
     is_number = name == "amounts" or (name in _OPTIONAL and _OPTIONAL[name].kind.is_number)
-    return (int, _amount) if is_number else (str, _text)
+    return (int, _amount) if is_number else (str, _day if name == _DAYS else _text)
 
 
 def _wanted(name: str) -> str:
@@ -133,6 +146,13 @@ def _amount(place: str, value: object) -> int:
     except TypeError as error:
         is_inexact = hasattr(value, "as_integer_ratio") and not isinstance(value, bool)
         raise TypeError(f"{error}{_INEXACT if is_inexact else ''}") from None
+
+
+def _day(place: str, value: object) -> str:
+    """Midnight without a time zone is a date, because pandas has no other type for dates."""
+    if isinstance(value, datetime) and value.tzinfo is None and value.time() == time():
+        value = value.date()
+    return day(place, value)
 
 
 def _text(place: str, value: object) -> str:
