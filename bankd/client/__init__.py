@@ -24,6 +24,7 @@ from bankd.types import (
 if TYPE_CHECKING:
     from bankd.client import legs
     from bankd.client.aio import BankClient, ClusterAdmin
+    from bankd.client.core.columns.frames import to_pandas, to_polars
     from bankd.client.core.columns.results import TransferResults
     from bankd.client.dry_run_operations import AccountRequest, DryRunResult
     from bankd.client.hold_results import Hold, HoldsPage
@@ -83,6 +84,8 @@ _HOMES = {
     "TransferResults": "core.columns.results",
     "TransfersPage": "results",
     "TrialBalance": "transaction_results",
+    "to_pandas": "core.columns.frames",
+    "to_polars": "core.columns.frames",
 }
 
 __all__ = [
@@ -127,6 +130,8 @@ __all__ = [
     "TransfersPage",
     "TrialBalance",
     "legs",
+    "to_pandas",
+    "to_polars",
 ]
 
 

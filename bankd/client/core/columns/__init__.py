@@ -1,1 +1,1 @@
-"""`transfer_columns`: many transfers as columns, from the caller's lists and arrays to a column of statuses."""
+"""Rows as columns: `transfer_columns`, from the caller's arrays to a column of statuses, and frames of results."""
