@@ -244,7 +244,10 @@ def check(
 ) -> Leg:
     """Return a leg that refuses the transaction unless the account meets these conditions, after the legs before it.
 
-    The limits are included. What is available is the balance above the floor, less what is held.
+    The limits are included. What is available is the balance above the floor, less what is held, and at least 0.
+
+    So `available_min=0` can never fail. To refuse an account that is overdrawn, check `balance_min=0`. To make sure
+    that it can pay an amount, check `available_min=amount` before the leg that pays.
 
     Raises:
       ValueError: it names no condition.

@@ -134,7 +134,10 @@ class Payments:
         )
 
     async def run_worker(self, *, resume_every_s: float = 60.0, **options: Any) -> None:
-        """Run the steps of payments until this task is cancelled. Any number of workers may run, and die at any time.
+        """Run the steps of payments until this task is cancelled. A worker may die at any time.
+
+        Any number of workers may run, if each has its own Temporal client. Temporal's SDK refuses a second worker for
+        the same task queue on one client with a RuntimeError, so call `Client.connect` for each.
 
         At its start and then every `resume_every_s` seconds, it starts the workflow of each open hold again, unless
         that is running. So a payment also ends if it was terminated or Temporal has lost it, and its caller is gone.
