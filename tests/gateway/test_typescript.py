@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -125,6 +126,14 @@ def test_make_test_builds_the_client_beside_its_other_checks():
     """It takes half a minute in a new clone. The tests would wait for it."""
     planned = subprocess.run(["make", "-nB", "test"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     assert 0 < planned.index("npm ci") < planned.index("-m pytest")
+
+
+def test_its_files_import_each_other_in_no_circle():
+    """Imports of types count, too. A CycleError names the circle."""
+    files = (PACKAGE / "src").glob("*.ts")
+    imports = {file.stem: re.findall(r"""['"]\./(\w+)\.js['"]""", file.read_text()) for file in files}
+    order = list(TopologicalSorter(imports).static_order())
+    assert order.index("errors") < order.index("client") < order.index("index")
 
 
 @pytest.mark.usefixtures("typescript")

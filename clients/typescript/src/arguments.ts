@@ -4,7 +4,6 @@ import { randomUUID } from 'node:crypto';
 import { inspect, types } from 'node:util';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { ReadMode as Mode, ReadOptionsSchema, TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
-import type { Labels, Row, TransferRequest } from './results.js';
 
 /**
  * How fresh a read must be. `'linearizable'` reflects every write that was acknowledged before. The others are answered by any node, at once:
@@ -18,20 +17,12 @@ export type ReadMode = 'linearizable' | 'stale' | { maxAgeMs: number } | { atLea
  */
 export type Fields<T> = { readonly [Name in keyof T]-?: boolean };
 
+export type Labels<Value = string> = Readonly<Record<string, Value>>;
+
 const TIME_MS_MIN = Date.UTC(1971); // a time in seconds, taken for one in milliseconds, is before it
 const TIME_NS_MAX = 2n ** 64n - 1n;
 // What a text has in place of a value that was not there. All payments with such an id would count as the same one.
 const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\]/;
-
-// Of a transfer, and of a result. That may be sent again as it is: its id is the same.
-const TRANSFER_FIELDS: Fields<TransferRequest> = {
-  from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false,
-  currency: false, valueDate: true, labels: true, upTo: false, sweep: false, force: false,
-};
-const RESULT_FIELDS: readonly string[] = [
-  'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
-  'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
-];
 
 /** Returns `value`, an object without other fields than these. A misspelt one would count as left out. */
 export function withFields<T extends object>(name: string, value: T, fields: Fields<T>, ignored: readonly string[] = []): T {
@@ -136,29 +127,6 @@ export function statuses(name: string, value: unknown): Status[] {
     if (typeof number !== 'number' || number === Status.UNKNOWN) throw new TypeError(`${name} has ${shown(status)}, which is no status of a transfer`);
     return number;
   });
-}
-
-/** The id is made here, once, so every try has the same one. */
-export function row(transfer: TransferRequest, idPrefix: string): Row {
-  const fields = withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
-  const { from, to, amount, txId = makeId(idPrefix), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
-  const { labels: given = {}, upTo = false, sweep = false, force = false } = fields;
-  const { asked } = fields as { asked?: unknown }; // in a result with `upTo`, the amount is what it moved
-  return {
-    txId: newId('txId', txId),
-    from: text('from', from),
-    to: text('to', to),
-    amount: money('amount', (upTo && asked) || amount),
-    memo: text('memo', memo),
-    reference: text('reference', reference),
-    reverses: text('reverses', reverses),
-    currency: text('currency', currency),
-    valueDate: day('valueDate', valueDate),
-    labels: labels('labels', given),
-    upTo: flag('upTo', upTo),
-    sweep: flag('sweep', sweep),
-    force: flag('force', force),
-  };
 }
 
 /** Returns all of them, each checked by `one`. */

@@ -1,13 +1,15 @@
 /** Many writes in one request. Transfers travel as columns of equal length, and get an answer of one byte for each row. */
 
 import { create } from '@bufbuild/protobuf';
+import { toTransfer } from './answers.js';
+import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { BankError, InvalidArgumentError, toError } from './errors.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, SubmitTransfersRequestSchema, type TransferDetail } from './pb/bankd/pb/ledger_pb.js';
 import { idConflict } from './refusals.js';
-import { toTransfer, type Row, type SentTransfer } from './results.js';
+import type { Row, SentTransfer, TransferRequest } from './results.js';
 import { sendTransactions, type Asked } from './transactions.js';
 
 /** A transfer that moved money, or one that did not, with the error that `transfer` would have thrown. */
@@ -16,7 +18,40 @@ export type TransferResult = (SentTransfer & { readonly error?: undefined }) | (
 const ID_CONFLICT = 255; // in place of a TransferStatus
 const BATCH_ROWS = 1000; // transfers, or legs
 
+// Of a transfer, and of a result. That may be sent again as it is: its id is the same.
+const TRANSFER_FIELDS: check.Fields<TransferRequest> = {
+  from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false,
+  currency: false, valueDate: true, labels: true, upTo: false, sweep: false, force: false,
+};
+const RESULT_FIELDS: readonly string[] = [
+  'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
+  'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
+];
+
 type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };
+
+/** The id is made here, once, so every try has the same one. */
+export function checkTransfer(transfer: TransferRequest, idPrefix: string): Row {
+  const fields = check.withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
+  const { from, to, amount, txId = check.makeId(idPrefix), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
+  const { labels: given = {}, upTo = false, sweep = false, force = false } = fields;
+  const { asked } = fields as { asked?: unknown }; // in a result with `upTo`, the amount is what it moved
+  return {
+    txId: check.newId('txId', txId),
+    from: check.text('from', from),
+    to: check.text('to', to),
+    amount: check.money('amount', (upTo && asked) || amount),
+    memo: check.text('memo', memo),
+    reference: check.text('reference', reference),
+    reverses: check.text('reverses', reverses),
+    currency: check.text('currency', currency),
+    valueDate: check.day('valueDate', valueDate),
+    labels: check.labels('labels', given),
+    upTo: check.flag('upTo', upTo),
+    sweep: check.flag('sweep', sweep),
+    force: check.flag('force', force),
+  };
+}
 
 /** Send writes in requests of BATCH_ROWS, one after the other, and return a result for each. `size` counts the rows of one. */
 export async function inBatches<Asked extends { readonly txId: string }, Result>(

@@ -2,8 +2,9 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
+import { commonFields, inCurrency, reserved, toAccount, toChange, toClosedPeriod, toCurrency, toListed, toTransfer } from './answers.js';
 import * as check from './arguments.js';
-import { inBatches, needsTransaction, sendTransfers, type TransferResult } from './batches.js';
+import { checkTransfer, inBatches, needsTransaction, sendTransfers, type TransferResult } from './batches.js';
 import { Caller } from './calls.js';
 import {
   ACCOUNTS_FIELDS,
@@ -46,16 +47,7 @@ import {
   SumBalancesRequestSchema,
 } from './pb/bankd/pb/ledger_pb.js';
 import {
-  commonFields,
-  inCurrency,
   NO_CEILING,
-  reserved,
-  toAccount,
-  toChange,
-  toClosedPeriod,
-  toCurrency,
-  toListed,
-  toTransfer,
   type Account,
   type AccountsPage,
   type AsOf,
@@ -360,7 +352,7 @@ export class BankClient {
    * ledger refused, and with an `OutcomeUnknownError` if the money may have moved: then call again with the same `txId`.
    */
   async transfer(transfer: TransferRequest, options: CallOptions = {}): Promise<SentTransfer> {
-    const asked = check.row(transfer, this.#caller.idPrefix);
+    const asked = checkTransfer(transfer, this.#caller.idPrefix);
     const limits = check.withFields('options', options, CALL_FIELDS);
     if (needsTransaction(asked)) {
       const [result] = await sendTransfers(this.#caller, [asked], limits);
@@ -380,7 +372,7 @@ export class BankClient {
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
-    const rows = check.many('transfers', transfers, (one: TransferRequest) => check.row(one, this.#caller.idPrefix));
+    const rows = check.many('transfers', transfers, (one: TransferRequest) => checkTransfer(one, this.#caller.idPrefix));
     const limits = check.withFields('options', options, CALL_FIELDS);
     return inBatches(rows, () => 1, (batch) => sendTransfers(this.#caller, batch, limits), limits);
   }

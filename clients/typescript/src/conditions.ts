@@ -1,10 +1,10 @@
 /** What the calls of a bank can be given beside their main argument, and what reads can be limited to. */
 
 import * as check from './arguments.js';
-import type { ReadMode } from './arguments.js';
+import type { Labels, ReadMode } from './arguments.js';
 import type { Settings } from './legs.js';
 import { CALL_FIELDS, type CallOptions } from './options.js';
-import { ROW_KINDS, type Labels, type RowKind, type TransferStatus } from './results.js';
+import { ROW_KINDS, type RowKind, type TransferStatus } from './results.js';
 
 export interface ReadCallOptions extends CallOptions {
   read?: ReadMode | undefined;

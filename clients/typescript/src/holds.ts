@@ -1,13 +1,14 @@
 /** Holds: what is asked for, what is returned, and the reads. */
 
 import { create } from '@bufbuild/protobuf';
+import { fromMessage, inCurrency, toDate } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, type ReadCallOptions } from './conditions.js';
 import { unreadable } from './errors.js';
 import type { Leg } from './legs.js';
 import { GetHoldRequestSchema, LedgerService, ListHoldsRequestSchema, type Hold as HoldMessage } from './pb/bankd/pb/ledger_pb.js';
-import { fromMessage, inCurrency, toDate, type AsOf, type InCurrency, type SentTransfer, type Transfer } from './results.js';
+import type { AsOf, InCurrency, SentTransfer, Transfer } from './results.js';
 import type { TransactionRequest } from './transactions.js';
 
 /**

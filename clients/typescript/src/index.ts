@@ -1,6 +1,6 @@
 /** The client of bank-cluster for Node.js. `BankClient` is where to begin. */
 
-export type { ReadMode } from './arguments.js';
+export type { Labels, ReadMode } from './arguments.js';
 export type { TransferResult } from './batches.js';
 export { BankClient } from './client.js';
 export type { AccountConditions, ChangeConditions, CreateAccountOptions, ReadCallOptions, SumConditions, TransferConditions, WriteOptions } from './conditions.js';
@@ -45,12 +45,11 @@ export {
 } from './errors.js';
 export type { Hold, HoldConditions, HoldsPage, HoldState, PlacedHold, RecordedHold } from './holds.js';
 export { legs, NEVER } from './legs.js';
-export type { CaptureFields, CheckFields, CurrencyFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
+export type { AccountState, CaptureFields, CheckFields, CurrencyFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
 export type { BankClientOptions, CallOptions } from './options.js';
 export type {
   Account,
   AccountsPage,
-  AccountState,
   AsOf,
   Balance,
   BalanceSum,
@@ -58,7 +57,6 @@ export type {
   ChangesPage,
   ClosedPeriod,
   Currency,
-  Labels,
   ListedTransfer,
   OpenedAccount,
   Reason,

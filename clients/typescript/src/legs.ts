@@ -2,14 +2,18 @@
 
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
+import type { Labels } from './arguments.js';
 import type { LegSchema } from './pb/bankd/pb/ledger_pb.js';
-import { ACCOUNT_STATES, EXPIRES_IN_MS_DEFAULT, type AccountState, type Labels } from './results.js';
 import { checkLimits, type Limit } from './velocity.js';
 
 /** The `expiresInMs` of a hold that does not expire. */
 export const NEVER = 'never';
 
+export const EXPIRES_IN_MS_DEFAULT = 7 * 86_400_000;
 const EXPIRES_IN_MS_MAX = 3660 * 86_400_000;
+
+const ACCOUNT_STATES = ['open', 'no-debits', 'no-credits', 'frozen', 'closed'] as const;
+export type AccountState = (typeof ACCOUNT_STATES)[number];
 
 /** A leg without these gets those of its transaction. */
 export interface Notes {

@@ -1,19 +1,14 @@
 /** What calls return. Amounts are bigints of the minor unit: 30.00 is `30_00n`. An `index` is the place in the ledger's log. */
 
+import type { Labels } from './arguments.js';
 import type { BankError } from './errors.js';
-import type { CheckFields, CurrencyFields, HoldFields, OpenFields, Notes, TransferFields } from './legs.js';
-import { TransferStatus as Status, type GetTransferStatusResponse, type VelocityUse } from './pb/bankd/pb/bank_pb.js';
-import type { Account as AccountMessage, Change as ChangeMessage, Currency as CurrencyMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
-import { refusalOf } from './refusals.js';
-import { toLimit, toUse, type LimitUse } from './velocity.js';
+import type { AccountState, CheckFields, CurrencyFields, HoldFields, OpenFields, Notes, TransferFields } from './legs.js';
+import type { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
+import type { LimitUse } from './velocity.js';
 
 /** The floor of an external account, through which money enters and leaves the bank. */
 export const NO_FLOOR = -(2n ** 63n);
 export const NO_CEILING = 2n ** 63n - 1n;
-export const EXPIRES_IN_MS_DEFAULT = 7 * 86_400_000;
-
-export const ACCOUNT_STATES = ['open', 'no-debits', 'no-credits', 'frozen', 'closed'] as const;
-export type AccountState = (typeof ACCOUNT_STATES)[number];
 
 /**
  * The kinds of legs, 'transaction' for the row before several legs, 'empty' for a transfer with `upTo` that found nothing to move, and 'expire'
@@ -21,8 +16,6 @@ export type AccountState = (typeof ACCOUNT_STATES)[number];
  */
 export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty', 'hold', 'capture', 'release', 'expire', 'close_period'] as const;
 export type RowKind = (typeof ROW_KINDS)[number];
-
-export type Labels<Value = string> = Readonly<Record<string, Value>>;
 
 /** What the ledger decided, more precisely than the status. A newer bank may have further ones. */
 export type Reason =
@@ -250,103 +243,8 @@ export interface TransferRequest extends TransferFields {
   labels?: Labels | undefined;
 }
 
-/** The parts of an answer about a transfer that the ledger decides. */
-export interface Outcome {
-  readonly status: Status;
-  readonly index: bigint;
-  readonly timeNs: bigint;
-  readonly available?: bigint | undefined;
-  readonly missing?: readonly string[];
-  readonly reason?: string;
-  readonly exceeded?: VelocityUse | undefined;
-}
-
 /** A transfer as it was asked for, complete. */
 export type Row = Pick<
   Transfer,
   'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses' | 'currency' | 'valueDate' | 'labels' | 'upTo' | 'sweep' | 'force'
 >;
-
-type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
-
-const ALONE: Placed = {
-  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, settings: Object.freeze({}),
-  hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined,
-};
-const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
-
-export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, available, missing = [], reason, exceeded }: Outcome): Transfer {
-  const name = (Status[status] ?? 'UNKNOWN') as TransferStatus;
-  const why = name === 'UNKNOWN' ? undefined : ((reason || name.replace('COMMITTED_', '')) as Reason);
-  const transfer = {
-    ...ALONE, ...row, status: name, reason: why, index, time: toDate(timeNs), available, missing, exceeded: exceeded && toUse(exceeded),
-    ok: name === 'COMMITTED_OK',
-  };
-  return transfer.ok ? transfer : { ...transfer, error: refusalOf(transfer) };
-}
-
-/** The fields that all messages about a recorded row have. */
-export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
-  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, hold, held, rest, keepOpen } = message;
-  const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen };
-  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, ...ofHold, ...inCurrency(message) };
-}
-
-export function inCurrency({ currency, exponent = 2 }: { currency: string; exponent?: number | undefined }): InCurrency {
-  return { currency, exponent };
-}
-
-export function fromMessage(message: ListedMessage): Transfer {
-  const { clientTxId: txId, source: from, target: to, state, accountLabels, existOk, isDefault, velocity, expiresInMs, neverExpires } = message;
-  const kind = (message.kind || 'transfer') as RowKind;
-  const settings = {
-    ...Object.fromEntries(BOUNDS.filter((name) => message[name] !== undefined).map((name) => [name, message[name]])),
-    ...(state && { state: state as AccountState }),
-    ...(Object.keys(accountLabels).length > 0 && { labels: accountLabels }),
-    ...(existOk && { existOk }),
-    ...(isDefault && { isDefault }),
-    ...(message.lastDay && { lastDay: message.lastDay }),
-    ...(velocity && { velocity: velocity.limits.map(toLimit) }),
-    ...(expiresInMs !== undefined && { expiresInMs: Number(expiresInMs) }),
-    ...(neverExpires && { expiresInMs: 'never' as const }),
-  };
-  const expires = kind === 'hold' && message.held !== undefined && !neverExpires;
-  const expiresAt = expires ? toDate(message.timeNs + (expiresInMs ?? BigInt(EXPIRES_IN_MS_DEFAULT)) * 1_000_000n) : undefined;
-  return toTransfer({ txId, from, to, ...commonFields(message), kind, settings, expiresAt }, message);
-}
-
-export function toListed(message: ListedMessage): ListedTransfer {
-  return { ...fromMessage(message), balance: message.balance };
-}
-
-export function toAccount(message: AccountMessage): Account {
-  const { account, balance, initialBalance, createdIndex, createdNs, floor, ceiling = NO_CEILING, state, labels, updatedIndex } = message;
-  const settings = { floor, ceiling, state: (state || 'open') as AccountState, labels, updatedIndex, velocity: message.velocity.map(toUse), ...reserved(balance, message) };
-  return { account: account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(createdNs), ...inCurrency(message), ...settings };
-}
-
-/** `available` is computed here, because an older node does not say it. */
-export function reserved(balance: bigint, { held, incoming, floor }: Pick<AccountMessage, 'held' | 'incoming' | 'floor'>): Reserved {
-  const above = balance - held - floor;
-  return { held, incoming, available: floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above };
-}
-
-export function toClosedPeriod({ lastDay, index, timeNs }: { lastDay: string; index: bigint; timeNs: bigint }): ClosedPeriod {
-  return { lastDay, index, time: toDate(timeNs) };
-}
-
-export function toCurrency({ code, exponent, isDefault }: CurrencyMessage): Currency {
-  return { code, exponent, isDefault };
-}
-
-export function toChange({ position, what }: ChangeMessage): Change {
-  return {
-    position,
-    account: what.case === 'opened' ? toAccount(what.value) : undefined,
-    transfer: what.case === 'transfer' ? toListed(what.value) : undefined,
-  };
-}
-
-export function toDate(timeNs: bigint): Date {
-  return new Date(Number(timeNs / 1_000_000n));
-}

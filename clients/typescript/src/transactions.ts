@@ -1,7 +1,9 @@
 /** Transactions: check them, send them, and make the row of each leg from what was sent and the outcome. */
 
 import { create } from '@bufbuild/protobuf';
+import { fromMessage } from './answers.js';
 import * as check from './arguments.js';
+import type { Labels } from './arguments.js';
 import type { Caller } from './calls.js';
 import { outcomeUnknown, toError, unreadable, type BankError } from './errors.js';
 import { checkLeg, legs, toMessage, type Leg, type Notes } from './legs.js';
@@ -16,7 +18,7 @@ import {
   type Transfer as RowMessage,
 } from './pb/bankd/pb/ledger_pb.js';
 import { idConflict } from './refusals.js';
-import { fromMessage, type Labels, type Transfer } from './results.js';
+import type { Transfer } from './results.js';
 
 const LEGS_MAX = 1000;
 

@@ -1,12 +1,13 @@
 /** The balances of a past moment, and their sums. Settings and holds of then are not known, so these results have none. */
 
 import { create } from '@bufbuild/protobuf';
+import { inCurrency, toCurrency, toDate } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
 import { BankError, unreadable } from './errors.js';
 import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
-import { inCurrency, toCurrency, toDate, type Account, type Currency } from './results.js';
+import type { Account, Currency } from './results.js';
 
 /** It needs `at` or `atIndex`. With both, the earlier moment counts. */
 export interface PastConditions extends Omit<SumConditions, 'system'> {

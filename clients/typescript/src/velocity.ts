@@ -1,8 +1,6 @@
-/** Velocity limits: how they are checked and sent, and how their use is read. */
+/** Velocity limits: what they are, and how they are checked. */
 
 import * as check from './arguments.js';
-import { unreadable } from './errors.js';
-import type { VelocityLimit, VelocityUse } from './pb/bankd/pb/bank_pb.js';
 
 const LIMITS_MAX = 4;
 
@@ -55,13 +53,4 @@ function checkLimit(limit: Limit): Limit {
 function figure(name: string, value: bigint): bigint {
   if (check.money(name, value) < 0n) throw new RangeError(`${name} must be 0 or more, not ${value}`);
   return value;
-}
-
-export function toLimit({ direction, period, amount, count, utcOffsetMinutes }: VelocityLimit): Limit {
-  return { direction, period, ...(amount !== undefined && { amount }), ...(count !== undefined && { count }), utcOffsetMinutes } as Limit;
-}
-
-export function toUse({ limit, amount, count, resetsNs }: VelocityUse): LimitUse {
-  if (limit === undefined) throw unreadable('limit');
-  return { limit: toLimit(limit), amount, count, resetsAt: new Date(Number(resetsNs / 1_000_000n)) };
 }
