@@ -11,7 +11,7 @@ import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
 import { Failure, outcomeUnknown, toError, type BankError, type Code } from './errors.js';
 import { Gateways } from './gateways.js';
-import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseSignal, parseTimeout, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
+import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseSignal, parseTimeout, parseToken, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
 import { ReadMode } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 
@@ -42,6 +42,7 @@ export class Caller {
 
   constructor(addresses: string | readonly string[], options: BankClientOptions) {
     const parsed = parseAddresses(addresses);
+    if (typeof options === 'string') throw new TypeError('options must be an object such as { token }, not a string');
     withFields('options', options, CLIENT_FIELDS);
     this.timeoutMs = parseTimeout(options.timeoutMs ?? TIMEOUT_MS);
     this.idPrefix = parseIdPrefix(options.idPrefix ?? '');
@@ -110,8 +111,7 @@ export class Caller {
     const metadata = new Metadata();
     try {
       const token = typeof this.#token === 'function' ? this.#token() : this.#token;
-      if (this.#token !== undefined && typeof token !== 'string') throw new TypeError(`the token must be a string, not ${typeof token}`);
-      if (token !== undefined) metadata.set('authorization', `Bearer ${token}`);
+      if (this.#token !== undefined) metadata.set('authorization', `Bearer ${parseToken(token)}`);
       return metadata;
     } catch (error) {
       const message = 'there is no token that can be sent';

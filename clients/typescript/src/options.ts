@@ -1,6 +1,6 @@
 /** What a client and its calls are made with, checked. */
 
-import { newId, shown, text, withFields, type Fields } from './arguments.js';
+import { newId, shown, text, TOKEN, withFields, type Fields } from './arguments.js';
 import type { Tls } from './tls.js';
 
 export interface BankClientOptions {
@@ -8,7 +8,7 @@ export interface BankClientOptions {
   timeoutMs?: number | undefined;
   /** `true` for a gateway whose certificate the CAs of Node.js signed, or the CA of the cluster as PEM. */
   tls?: boolean | { ca: string | Buffer } | undefined;
-  /** The token that `bankd token add` prints, or a function that returns the current one. */
+  /** The token that `bankd token add` prints, or a function that returns the current one. White space around it is ignored. */
   token?: string | (() => string) | undefined;
   /** What every id that the client makes begins with, at most 64 bytes: for a token that allows only such ids. Your own ids are sent as they are. */
   idPrefix?: string | undefined;
@@ -38,11 +38,12 @@ export function parseAddresses(addresses: string | readonly string[]): string[] 
 }
 
 function parseAddress(text: string): string {
+  if (TOKEN.test(text)) throw new TypeError('a token was given as the address of a gateway'); // its look-up would send it to a name server
   // A resolver takes such a number for an IPv4 address. A longer one may be the id of a container.
   if (/^\d{1,10}$/.test(text)) throw new TypeError(`"${text}" is not the address of a gateway: the host is missing, as in "127.0.0.1:${PORT}"`);
   const [, host, port = String(PORT)] = /^(\[[0-9a-f:.]+\]|[^\s:/[\]]+)(?::(\d{1,5}))?$/i.exec(text) ?? [];
   if (host === undefined || Number(port) < 1 || Number(port) > 65535) {
-    throw new TypeError(`"${text}" is not the address of a gateway, such as "127.0.0.1:${PORT}"`);
+    throw new TypeError(`${shown(text)} is not the address of a gateway, such as "127.0.0.1:${PORT}"`);
   }
   return `${host}:${port}`;
 }
@@ -66,6 +67,14 @@ export function parseSignal(signal: AbortSignal | undefined): AbortSignal | unde
     throw new TypeError(`signal must be an AbortSignal, such as that of an AbortController, not ${shown(signal)}`);
   }
   return signal;
+}
+
+/** Returns the token without the line end of its file. Throws a TypeError that does not show it, as that of gRPC would. */
+export function parseToken(value: unknown): string {
+  if (typeof value !== 'string') throw new TypeError(`the token must be a string, not ${typeof value}`);
+  const token = value.trim();
+  if (/[^ -~]/.test(token)) throw new TypeError('the token has a line break, or another character that is not printable ASCII');
+  return token;
 }
 
 /** Throws a TypeError where a token would be readable on the network. */

@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
+import { inspect } from 'node:util';
 import {
   AccountExistsError,
   BankClient,
@@ -323,6 +324,40 @@ test('a token is read for each try, and never sent in plain text to another mach
   assert.deepEqual(gateway.tokens, ['Bearer old', 'Bearer new']);
   await client.close();
   assert.throws(() => new BankClient('bank.example.com', { token: 'secret' }), TypeError);
+});
+
+test('a token may have the byte order mark and the line end of its file', async () => {
+  const client = new BankClient(gateway.address, { token: '\ufeffsecret\r\n', timeoutMs: 60_000 });
+  await client.transfer(BILL).finally(() => client.close());
+  assert.deepEqual(gateway.tokens, ['Bearer secret']);
+});
+
+test('no error shows a token, wherever it was put', async () => {
+  const token = `bank_${'secret'.padEnd(43, 'x')}`;
+  const pay = async (address: unknown, options?: unknown) => {
+    const client = new BankClient(address as string, options as object);
+    await client.transfer(BILL).finally(() => client.close());
+  };
+  const mistakes = [
+    () => pay(gateway.address, { token: 'secret\nsecond line' }),
+    () => pay(gateway.address, { token: () => 'secret\u00e9' }),
+    () => pay(gateway.address, { token: Buffer.from('secret') }),
+    () => pay(gateway.address, { idPrefix: token + token }),
+    () => pay(gateway.address, 'secret'),
+    () => pay({ address: gateway.address, token: 'secret' }),
+    () => pay([{ token: 'secret' }]),
+    () => pay(`bank://app:secret@${gateway.address}`),
+    () => pay(`${gateway.address}/?token=secret`),
+    () => bank.getBalance('a', token as never),
+  ];
+  for (const mistake of mistakes) await assert.rejects(mistake, (error) => !inspect(error, { depth: 9 }).includes('secret'), String(mistake));
+  assert.throws(() => new BankClient(token), { message: 'a token was given as the address of a gateway' });
+  assert.equal(gateway.calls, 0);
+});
+
+test('an id keeps a byte order mark at its beginning', async () => {
+  const { accounts } = await bank.getAccountsPage({ after: '\ufeff' });
+  assert.equal(accounts[0]?.account, '\ufeffa');
 });
 
 test('a call to this machine does not go through a proxy', async () => {
