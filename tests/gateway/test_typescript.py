@@ -1,7 +1,9 @@
 """The client for Node.js in clients/typescript: its own tests, and a run against real processes that are killed."""
 
+import json
 import os
 import re
+import shutil
 import subprocess
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -227,6 +229,10 @@ def test_it_speaks_tls_and_sends_a_token(secured, tmp_path):
 
 @pytest.mark.usefixtures("typescript")
 def test_it_checks_an_ip_address_against_the_certificate_and_trusts_an_intermediate_ca(tmp_path):
+    check_certificates(tmp_path, PACKAGE)
+
+
+def check_certificates(tmp_path, package):
     """With --throw-deprecation an older Node.js refuses an IP address as the name of a server, as the newest does."""
     chain = Chain(tmp_path)
     chain.write()
@@ -234,8 +240,34 @@ def test_it_checks_an_ip_address_against_the_certificate_and_trusts_an_intermedi
     (tmp_path / "other.pem").write_bytes(chain.sign("root", None, 900).certificate_pem)
     reached = ["127.0.0.1 ca.pem 60000", "127.0.0.1 mid.pem 60000", "localhost mid.pem 60000"]
     refused = ["127.0.0.2 ca.pem 400", "127.0.0.1 other.pem 400"]
-    printed = run("node", "--throw-deprecation", "-e", CONNECT, str(tmp_path), *reached, *refused)
+    printed = run("node", "--throw-deprecation", "-e", CONNECT, str(tmp_path), *reached, *refused, cwd=package)
     assert printed.split() == ["true"] * len(reached) + ["false"] * len(refused)
+
+
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.usefixtures("typescript")
+def test_it_works_with_the_oldest_dependencies_that_it_allows(tmp_path):
+    package = tmp_path / "package"
+    for built in ("dist", "build"):
+        shutil.copytree(PACKAGE / built, package / built)
+    manifest = json.loads((PACKAGE / "package.json").read_text())
+    oldest = {name: allowed.removeprefix("^") for name, allowed in manifest["dependencies"].items()}
+    (package / "package.json").write_text(json.dumps({**manifest, "dependencies": oldest, "devDependencies": {}}))
+    run("npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", cwd=package)
+    for name, version in oldest.items():
+        assert json.loads((package / "node_modules" / name / "package.json").read_text())["version"] == version
+
+    run("node", "--test", "build/client.test.mjs", cwd=package)
+    check_certificates(tmp_path, package)
+    for subject in ("transactions", "holds"):
+        with LocalCluster(tmp_path / subject, name="main", nodes=1, grpc=True) as cluster:
+            cluster.start()
+            [address] = cluster.grpc_addresses.values()
+            run("node", "--test", f"build/{subject}.test.mjs", cwd=package, BANK_GATEWAY=address)
+    with LocalCluster(tmp_path / "failover", name="main", grpc=True) as cluster:
+        cluster.start()
+        pay_while_killing([cluster.nodes[cluster.wait_leader()].pid], cluster.grpc_addresses.values(), package)
 
 
 @pytest.mark.long
@@ -269,7 +301,7 @@ def test_no_money_moves_twice_while_the_leader_is_killed_that_serves_grpc_itself
         pay_while_killing([cluster.nodes[cluster.wait_leader()].pid], cluster.grpc_addresses.values())
 
 
-def pay_while_killing(victims, addresses):
+def pay_while_killing(victims, addresses, package=PACKAGE):
     """The program checks that each transfer was answered, and moved money once."""
     program = ("node", "--test", "build/failover.test.mjs")
-    run(*program, BANK_GATEWAYS=",".join(addresses), BANK_VICTIMS=",".join(map(str, victims)))
+    run(*program, cwd=package, BANK_GATEWAYS=",".join(addresses), BANK_VICTIMS=",".join(map(str, victims)))
