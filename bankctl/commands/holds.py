@@ -1,10 +1,10 @@
-"""`hold create`, `hold capture`, `hold release`, `hold list` and `hold show`.
+"""`hold create`, `hold capture`, `hold release`, `hold release-all`, `hold list` and `hold show`.
 
-Each of the three writes is a transaction of one leg, and is printed as a transfer is.
+Each of the first three is a transaction of one leg, and is printed as a transfer is.
 """
 
-from collections.abc import Iterator, Mapping
-from itertools import chain
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, islice
 from typing import Final
 
 import attrs
@@ -15,6 +15,8 @@ from bankctl.commands import transactions
 from bankctl.commands.legs import TypedLeg, hold_not_found, make_legs
 from bankctl.commands.sending import before_sending
 from bankctl.commands.transfers import send_once
+from bankctl.confirmation import ask_user
+from bankctl.errors import Reached
 from bankctl.outcomes import effect_on_hold, named_values, outcome, row_of
 from bankctl.printing.columns import (
     CURRENCY,
@@ -31,9 +33,9 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.values import NO_EXPIRY
-from bankd.client import Hold, HoldsPage, Transfer
+from bankd.client import Hold, HoldsPage, TransactionRequest, Transfer, legs
 from bankd.errors import Exit
-from bankd.types import HoldState, LegKind, ReadMode
+from bankd.types import HoldState, LegKind, ReadMode, Reason
 
 EXPIRY: Final = attrs.evolve(TIME, cell=lambda time_ns: to_the_millisecond(time_ns) if time_ns else NO_EXPIRY)
 HOLDS: Final = (
@@ -54,6 +56,7 @@ HOLDS: Final = (
 SHOWN: Final = (*HOLDS, Column("index", INT))
 # The rows of one hold. CSV and JSON lines have no place for the hold itself, so there each row has its state.
 ROWS: Final = (*transactions.LEGS, Column("hold_state", WORD, in_table=False))
+RELEASED: Final = (Column("caller", EXACT_TEXT), Column("released_holds", INT))
 FIGURES: Final = ("captured", "released", "expired", "held")
 MIXED_MOMENTS: Final = (
     "the list is not of one moment, because the bank changed meanwhile: "
@@ -86,14 +89,55 @@ def send_leg(
     return send_once(context, tx_id, send, typed.kind)
 
 
+def release_all(context: CommandContext, *, caller: str, memo: str, dry_run: bool, yes: bool) -> Exit:
+    if dry_run:
+        print_holds(context, placed_by(context, caller))
+        return Exit.OK
+    if not yes and (count := sum(1 for _ in placed_by(context, caller))):
+        ask_user(context, f"This releases {holds_text(count)} of {caller}. A released hold cannot be captured.")
+    released, left = 0, placed_by(context, caller)
+    while some := list(islice(left, PAGE_ROWS)):
+        context.reached = released_so_far(caller, released)
+        # Each hold gets a transaction of its own, so that one that has just ended does not stop the others.
+        requests = [TransactionRequest([legs.release(hold)], memo=memo) for hold in some]
+        results = context.bank.submit_many(requests, timeout_s=context.at_most_s(LOOK_UP_S))
+        released += sum(done.ok for done in results)
+        context.reached = released_so_far(caller, released)
+        for done in results:
+            if done.error is not None and done.reason is not Reason.HOLD_NOT_OPEN:
+                raise done.error
+    text = f"released {holds_text(released)} of {caller}" if released else f"{caller} has no open holds"
+    context.conclude(Record(RELEASED, {"caller": caller, "released_holds": released}, text))
+    return Exit.OK
+
+
+def placed_by(context: CommandContext, caller: str) -> Iterator[Hold]:
+    """Yield the open holds of a caller. A hold that is due cannot be released, and ends by itself."""
+    for hold in context.bank.iter_holds(timeout_s=context.at_most_s(LOOK_UP_S)):
+        context.left_s()  # This raises when --timeout is over.
+        if hold.caller == caller and hold.state is HoldState.OPEN:
+            yield hold
+
+
+def released_so_far(caller: str, count: int) -> Reached:
+    return Reached(f"{count:,} or more of the holds of {caller} are released", "run the command again for the rest")
+
+
+def holds_text(count: int) -> str:
+    return "1 hold" if count == 1 else f"{count:,} holds"
+
+
 def list_open(context: CommandContext, *, account: str | None, after: str, limit: int | None, read: ReadMode) -> Exit:
     found = pages(context, account, after, limit, read)
     first = next(found)
-    holds = chain.from_iterable(page.holds for page in chain([first], found))
+    print_holds(context, chain.from_iterable(page.holds for page in chain([first], found)))
+    return Exit.OK
+
+
+def print_holds(context: CommandContext, holds: Iterable[Hold]) -> None:
     never: Row = {"expires_at": 0} if context.printer.format in (Format.TEXT, Format.TABLE) else {}
     rows = ({**row_of_hold(hold), **({} if hold.expires_ns else never)} for hold in holds)
     context.printer.listing(Listing("holds", HOLDS, rows, is_wide=True))
-    return Exit.OK
 
 
 def pages(

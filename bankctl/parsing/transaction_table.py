@@ -10,7 +10,7 @@ import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
-from bankctl.parsing.operator_table import IRREVERSIBLE
+from bankctl.parsing.operator_table import IRREVERSIBLE, YES
 from bankctl.values import (
     NO_EXPIRY,
     check_amount,
@@ -123,6 +123,10 @@ RELEASE_ABOUT: Final = """\
 The account that was to pay can spend the money again. With AMOUNT, the rest stays held, and **that part is released again each time**, unless you give
 the release an id with --tx-id."""
 
+RELEASE_ALL_ABOUT: Final = """\
+For an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it releases anything.
+If it is interrupted, run it again: it releases the holds that are still open."""
+
 UPDATE_ACCOUNT: Final = Command(
     ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.transactions:update_account",
     ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --velocity out/day=1000.00"),
@@ -180,6 +184,13 @@ HOLD_WRITES: Final = (
         ("hold", "release"), "give the money of a hold back, or a part of it", "bankctl.commands.holds:release",
         ("hold release stay-4", "hold release stay-4 60.00 --tx-id stay-4-shorter"),
         PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_NOTES), about=RELEASE_ABOUT,
+    ),
+    Command(
+        ("hold", "release-all"), "release all open holds that one caller has placed", "bankctl.commands.holds:release_all",
+        ("hold release-all shop --dry-run", "hold release-all shop --memo 'token leaked' --yes"),
+        (Argument("caller", "CALLER", "its name, as in bankd token list"),),
+        (attrs.evolve(MEMO, summary="text that is kept with each release"), Flag("--dry-run", "list these holds, and release nothing"), YES),
+        about=RELEASE_ALL_ABOUT, timeout_s=None,
     ),
 )  # fmt: skip
 

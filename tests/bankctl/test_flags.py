@@ -98,6 +98,9 @@ EFFECTS = {
             *(("--value-date", "2026-11-30", "value date 2026-11-30"), ("--label", "a=b", "labels a=b")),
         )
     },
+    "hold release-all shop [--yes]": "released 2 holds",
+    "hold release-all shop --yes [--dry-run]": "h1\t",
+    f"hold release-all shop --yes [--memo {'m' * 2000}]": "memo",
     "hold list [--after h1]": "h1\t",
     "hold list [--limit 1]": "h2\t",
     "balance ann [--available]": "available 7.00",
@@ -225,7 +228,8 @@ PLAIN = [
     *("period close 2023-10", "period list", "balance ann", "history"),
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
     "submit --leg 'open eve'",
-    *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold list", "hold show h1"),
+    *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold release-all shop --yes"),
+    *("hold list", "hold show h1"),
     *("reverse first", "status first", "batch pay.csv", "cluster status", "cluster members", "cluster health"),
     *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),
     *("cluster promote n1", "cluster replace-node n1 n4 --yes", "cluster remove-node n1 --yes", "snapshot trigger"),
@@ -270,7 +274,7 @@ def observe(slept, monkeypatch):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
             if line.startswith("hold"):
                 holds = [Transaction(tx_id, [legs.hold("ann", "bob", 100)]) for tx_id in ("h1", "h2")]
-                server.bank.apply(SubmitTransactions(holds))
+                server.bank.apply(SubmitTransactions(holds, caller="shop"))
             if "JPY" in line or line.startswith("watch --after 2"):
                 yen = Transaction("yen", [legs.currency("JPY", exponent=0)])
                 server.bank.apply(SubmitTransactions([yen]))

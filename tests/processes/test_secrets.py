@@ -41,6 +41,7 @@ hold create a b 1.00 --tx-id h1
 hold capture h1 0.50 --keep-open --tx-id c1
 hold list
 hold release h1
+hold release-all admin --yes
 hold show h1
 reverse t1
 history a
