@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
+from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import OPERATOR_COMMANDS, REMOTE
 from bankctl.parsing.transaction_table import (
@@ -348,6 +349,7 @@ COMMANDS: Final = (
         ),
         about=BATCH_ABOUT, timeout_s=None,
     ),
+    *BOOKS_COMMANDS,
     *OPERATOR_COMMANDS,
     Command(
         ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
@@ -373,6 +375,7 @@ GROUPS: Final = (
     Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
     Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
     Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),
+    Group(("seal",), "proof that the history is unchanged", ("seal create november.seal", "seal check november.seal")),
     Group(("bench",), "measurements", ("bench run --duration 10s", "bench run --concurrency 8 --batch 1000 --verify")),
 )
 

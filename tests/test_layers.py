@@ -116,6 +116,7 @@ MAY_IMPORT = {
         "wire",
     },
     "export": VALUES | {"client", "core.ledger", "os_files", "snapshot", "storage", "wire"},
+    "seal": VALUES | {"core.ledger", "export.sources", "file_errors", "storage.history", "textfile"},
     "simulator.history": VALUES,
     "simulator.world": VALUES
     | CORE
@@ -158,6 +159,7 @@ MAY_IMPORT = {
         "file_errors",
         "money_text",
         "os_files",
+        "seal",
         "snapshot",
         "temporary",
         "textfile",

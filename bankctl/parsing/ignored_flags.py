@@ -8,6 +8,7 @@ the command itself warns.
 from collections.abc import Iterator
 from datetime import datetime
 
+from bankctl.parsing.operator_table import REMOTE
 from bankctl.parsing.parser import EXPORT, Invocation
 
 
@@ -19,6 +20,8 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         word = f"--{name.replace('_', '-')}"
         if word in command.ignores:
             yield f"{word} is ignored: {command.typed} has no use for it"
+        elif "backup" in typed and word in REMOTE and word != "--timeout":
+            yield f"{word} is ignored: --backup reads no cluster"
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
     local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]

@@ -1,4 +1,4 @@
-"""Export the history to a folder of Parquet files (docs/parquet.md). Everything here needs the extra `parquet`.
+"""Export the history to a folder of Parquet files (docs/parquet.md). All but `sources` needs the extra `parquet`.
 
 | module | its job |
 |---|---|

@@ -26,6 +26,7 @@ TOP = [
     "hold",
     "period",
     "reverse",
+    "seal",
     "snapshot",
     "statement",
     "status",

@@ -1,0 +1,1 @@
+"""The commands for accountants and auditors."""

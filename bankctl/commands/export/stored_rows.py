@@ -1,0 +1,69 @@
+"""Read all rows of a cluster in their stored blocks, as a Parquet export and a seal do."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from bankctl.command_context import CommandContext
+from bankctl.commands.cluster import ask_nodes, node_named
+from bankctl.errors import CommandFailed, Failure, refusal
+from bankd.cluster_view import NodeView
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import BankError, Code, Exit
+from bankd.types import ReadMode
+
+if TYPE_CHECKING:
+    from bankd.export.sources import Source
+
+NODE_S: Final = 10.0  # for one answer, before the next node is asked: a node's restart fits in
+
+
+def nodes_to_read(context: CommandContext, name: str | None) -> list[NodeView]:
+    """Return the node of this name, or else all members, the best first.
+
+    Followers come before the leader, so that reading takes no time from the node that decides the transfers.
+
+    Raises:
+      CommandFailed: there is no such node, or the rows may have columns that this program does not know.
+    """
+    view = ask_nodes(context)
+    if (view.cluster_version or 0) > CLUSTER_VERSION_NEWEST:
+        message = f"the cluster has version {view.cluster_version}, and may have rows that this bankctl does not know"
+        raise refusal("PROGRAM_TOO_OLD", message, "use a newer bankctl")
+    if name is not None:
+        return [node_named(view, name)]
+    reached = [node for node in view.nodes if node.status is not None]
+    reached.sort(key=lambda node: (bool(node.refilling), node.status is view.leader, -node.applied))
+    return [*reached, *(node for node in view.nodes if node.status is None)]
+
+
+def open_nodes(
+    context: CommandContext, nodes: Sequence[NodeView], read: ReadMode, what: str, hint_for_tenant: str
+) -> "Source":
+    """Return a source that reads from the first of these nodes that works, and is as new as `read` demands.
+
+    `what` names the result in errors, such as "a seal".
+
+    Raises:
+      CommandFailed: the nodes are too old, or the caller is a tenant.
+      BankError: all nodes have failed.
+    """
+    from bankd.export.sources import NodeSource
+
+    reached = [node for node in nodes if node.status is not None]
+    names = {node.endpoint: node.name for node in reached or nodes}
+
+    def note(endpoint: str, error: BankError) -> None:
+        context.printer.note(f"{names[endpoint]}: {error}; going on with the next node")
+
+    try:
+        index = context.last_index(read=read)
+        return NodeSource(context.bank, [*names], index, partial(context.at_most_s, NODE_S), note)
+    except BankError as error:
+        if error.reason == "PROGRAM_TOO_OLD":
+            hint = "upgrade a node, or save a backup with bankctl snapshot save, and read that with --backup"
+            raise refusal(error.reason, f"no node that was asked is new enough for {what}", hint) from None
+        if error.code is Code.PERMISSION_DENIED:
+            message = f"{what} has the rows of all accounts, and this caller may read only some"
+            raise CommandFailed(Failure(Exit.NOT_ALLOWED, error.code, error.reason, message, hint_for_tenant)) from None
+        raise
