@@ -8,6 +8,7 @@ in UPPER_SNAKE_CASE, a message for people, whether the same request may be sent 
 concerned. A `NodeError` ends a node process with one line and an exit code (node_errors.py).
 """
 
+import re
 from collections.abc import Mapping
 from enum import IntEnum, unique
 from typing import Any
@@ -94,6 +95,16 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
     return kind.__new__(kind, *args)
 
 
+def without_tokens(text: str) -> str:
+    """Replace what looks like a token. Messages repeat what users typed, also a token in the place of a file name.
+
+    A token is `bank_` and 43 random characters (auth/callers.py). Some messages show only the first 35 of these.
+    """
+    if "bank_" not in text:
+        return text
+    return re.sub(r"bank_(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]{35,43}(?![\w-])", "bank_[hidden]", text, flags=re.ASCII)
+
+
 @json_result
 class BankError(Exception):
     """A call of a client failed. The message is for people.
@@ -110,7 +121,7 @@ class BankError(Exception):
     def __init__(self, refusal: Refusal | str, fields: Mapping[str, Any] | None = None) -> None:
         if isinstance(refusal, str):
             refusal = _refusal_of(refusal, fields or {})
-        super().__init__(refusal.message, _fields_of(refusal))
+        super().__init__(without_tokens(refusal.message), _fields_of(refusal))
         self.refusal = refusal
 
     def __str__(self) -> str:

@@ -16,7 +16,7 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import ClassVar, ParamSpec, TextIO
 
-from bankd.errors import Exit, FileUnusable, NodeError
+from bankd.errors import Exit, FileUnusable, NodeError, without_tokens
 from bankd.file_errors import unwritable
 
 P = ParamSpec("P")
@@ -150,7 +150,7 @@ def show(text: str, *, end: str = "\n") -> None:
       OutputUnusable: stdout cannot be written.
     """
     try:
-        print(text, end=end, flush=True)
+        print(without_tokens(text), end=end, flush=True)  # The result of a check is a list of errors.
     except BrokenPipeError:
         discard_output(sys.stdout)
 
@@ -164,10 +164,10 @@ def show_outcome(text: str) -> None:
 
 
 def tell(text: str, *, to: TextIO | None = None) -> None:
-    """Write to stderr, or to another stream for people, as it is and immediately. Never fails."""
+    """Write to stderr, or to another stream for people, immediately and without tokens. Never fails."""
     stream = to or sys.stderr
     try:
-        stream.write(text)
+        stream.write(without_tokens(text))
         stream.flush()
     except OSError:
         discard_output(stream)

@@ -173,7 +173,7 @@ class _Waiting:
     _method: Method
     call: Call | None
     _in_flight: _InFlight
-    _caller: str
+    _caller: str = attrs.field(repr=False)  # mostly a token
     _body_bytes: int
     _began_s: float
     forget: Forget = nothing

@@ -40,7 +40,7 @@ class HeadTooLarge(Exception):
     """The fields have more than FIELDS_BYTES_MAX bytes. Nothing is kept of them."""
 
 
-@attrs.define(eq=False)
+@attrs.define(eq=False, repr=False)  # The fields have a token.
 class RequestHead:
     """Never changed: many calls may have it."""
 

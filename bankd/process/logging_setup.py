@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from bankd.config.settings import LogSection
-from bankd.errors import ConfigInvalid
+from bankd.errors import ConfigInvalid, without_tokens
 from bankd.process.stderr_stream import unblock_stderr
 
 log = logging.getLogger("bankd.node.logging_setup")
@@ -139,7 +139,7 @@ class JsonFormatter(logging.Formatter):
         }
         if record.exc_info:
             line["stack"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
+        return without_tokens(json.dumps(line, ensure_ascii=False))
 
 
 class TextFormatter(logging.Formatter):
@@ -155,7 +155,7 @@ class TextFormatter(logging.Formatter):
         self._colored = colored
 
     def format(self, record: logging.LogRecord) -> str:
-        line = super().format(record)
+        line = without_tokens(super().format(record))
         color = COLORS.get(record.levelno)
         if not self._colored or color is None:
             return line

@@ -31,7 +31,7 @@ class Call(RetryState):
     body: bytes
     deadline_s: float
     answer: Answer
-    caller: tuple[str, str, bool]  # token, host, and whether it writes
+    caller: tuple[str, str, bool] = attrs.field(repr=False)  # token, host, and whether it writes
     trace: bytes
     opening: CreateAccount | None = None  # as the caller sent it
     number: int = 0  # identifies the present try

@@ -1,0 +1,54 @@
+"""A token that is given in the wrong place is in no error and in no line of the log."""
+
+import logging
+
+import pytest
+
+from bankd.auth.callers import make_token
+from bankd.cli import main
+from bankd.errors import BankError, without_tokens
+from bankd.process.logging_setup import JsonFormatter, TextFormatter
+from tests.bankctl.harness import bankctl
+
+TOKEN = make_token(bytes(range(200, 232)))
+SECRET = TOKEN[5:25]
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["balance a --token={}", "balance a --ca {}", "balance a --endpoints bank://h?token={}", "{}", "context use {}"],
+)
+def test_bankctl_does_not_repeat_it(words, tmp_path):
+    for form in ("text", "json"):
+        ran = bankctl(*words.format(TOKEN).split(), "-o", form, environ={"XDG_CONFIG_HOME": str(tmp_path)})
+        assert (ran.exit, SECRET in ran.out + ran.err) == (2, False)
+
+
+@pytest.mark.parametrize("words", ["token revoke {}", "token list --file {}", "check {}", "{}"])
+def test_bankd_does_not_repeat_it(words, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    main(["token", "add", "web", "--role", "reader"])
+    assert main(words.format(TOKEN).split()) != 0
+    assert SECRET not in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("formatter", [JsonFormatter(), TextFormatter()])
+def test_the_log_does_not_repeat_it(formatter):
+    line = formatter.format(logging.makeLogRecord({"msg": "handshake_refused why=%r", "args": (TOKEN,)}))
+    assert "why='bank_[hidden]'" in line
+
+
+def test_the_error_of_a_call_does_not_repeat_it():
+    assert str(BankError(f"the cluster is not {TOKEN}")) == "the cluster is not bank_[hidden]"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "bank_certificate_expiry_timestamp_seconds",
+        "bank_DE89370400440532013000",
+        "bank_0b7e6f5c-1111-4222-8333-a44444444444",
+    ],
+)
+def test_metrics_and_ids_of_accounts_stay(text):
+    assert without_tokens(text) == text
