@@ -22,9 +22,11 @@ Rules:
 
 The value `version_max` is the newest version that a program reads. It is passed in where a node starts, so that tests
 and the simulator can run old and new nodes together: a node with `version_max` 1 behaves as bank-cluster 0.1.0.
+No released program has `version_max` 7 or 8. So clients do not tell such programs apart, but clusters may have these
+versions.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -65,17 +67,6 @@ PERIODS_SINCE: Final = 9  # closed periods
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
 
 KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})
-_LATER_KINDS: Final = dict.fromkeys(KINDS_OF_HOLDS, HOLDS_SINCE) | {LegKind.CLOSE_PERIOD: PERIODS_SINCE}
-
-
-def version_of_kinds(kinds: Iterable[LegKind]) -> int:
-    """Return the first cluster version whose programs know these kinds of rows, and kinds at all."""
-    return max(filter(None, map(_LATER_KINDS.get, kinds)), default=TRANSACTIONS_SINCE)
-
-
-def known_kinds(kinds: Iterable[LegKind], version: int) -> tuple[LegKind, ...]:
-    """Return these kinds without those that came after both `version` and the first transactions."""
-    return tuple([kind for kind in kinds if _LATER_KINDS.get(kind, version) <= version])
 
 
 class Versions(NamedTuple):

@@ -23,8 +23,7 @@ from bankd.snapshot.files import blocks_in, open_snapshot
 from bankd.storage.files.damage import damaged
 from bankd.storage.history.format import HistoryBlock, decode_block, encode_block
 from bankd.types import AtLeast, LogIndex
-from bankd.wire.hello import Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_read_blocks
 
 T = TypeVar("T")
@@ -97,7 +96,7 @@ class NodeSource:
 
     def _ask(self, of_accounts: bool, first: int, decode: Callable[[bytes], T]) -> T:
         body = encode_read_blocks(of_accounts, first, AtLeast(self._index))
-        call = Call(Method.READ_BLOCKS, body, decode, features=Feature.REPORTS)
+        call = Call(Method.READ_BLOCKS, body, decode, features=Feature.TRANSACTIONS)
         while True:
             endpoint, driver = self._drivers[0]
             try:

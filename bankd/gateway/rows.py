@@ -25,8 +25,7 @@ from bankd.wire.client_codec import (
     without_repeats,
 )
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.hello import COLUMN_FEATURES, Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 
 T = TypeVar("T")
 
@@ -89,7 +88,7 @@ class TransactionRow(Row[bytes]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
         bodies = [row.body for row in rows]
-        split, features = partial(transaction_answers, bodies), COLUMN_FEATURES[max([row.since for row in rows])]
+        split, features = partial(transaction_answers, bodies), Feature.TRANSACTIONS
         return SharedRequest(cls.method, b"".join(bodies), features, split, without_repeated_transactions)
 
     @classmethod

@@ -41,7 +41,6 @@ from bankd.core.ledger.queries import (
     Query,
     SumBalances,
 )
-from bankd.core.versions import version_of_kinds
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.gateway.rows import GATHERED_BYTES_MAX, TransactionRow, TransferRow
 from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
@@ -49,8 +48,7 @@ from bankd.grpc_api.errors import to_refusal
 from bankd.pb import ledger_pb2
 from bankd.types import LegKind
 from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
-from bankd.wire.hello import COLUMN_FEATURES, NO_FEATURES, Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
@@ -97,8 +95,7 @@ class BankGateway:
                 lone = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
                 return self._gather(lone, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=transactions)):
-                features = COLUMN_FEATURES[version_of_legs([leg for one in transactions for leg in one.legs])]
-                batch = _write(method, body, transactions[0].tx_id, features, without_repeated_transactions)
+                batch = _write(method, body, transactions[0].tx_id, Feature.TRANSACTIONS, without_repeated_transactions)
                 return self._forward(batch, timeout_s, answer)
             case Write(command=CreateAccount(request_id=None) as command):
                 return self._create_unnamed(command, body, timeout_s, answer)
@@ -188,23 +185,13 @@ def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
 def _needed_features(query: Query) -> Feature:
     """Return what a node must announce to be asked this. An older one would ignore the conditions that it lacks."""
     match query:
-        case ListClosedPeriods():
-            return Feature.PERIODS
-        case ListAccounts() | SumBalances() if query.at_ns:
-            return Feature.REPORTS
-        case SumBalances() if query.at_index:
-            return Feature.REPORTS
-        case GetHold() | ListHolds():
-            return Feature.HOLDS
-        case ListTransfers() if query.caller:
-            return Feature.REPORTS | _needed_features(attrs.evolve(query, caller=""))
+        case GetTransaction() | ListCurrencies() | SumBalances() | GetHold() | ListHolds() | ListClosedPeriods():
+            return Feature.TRANSACTIONS
+        case ListAccounts() if query.prefix or query.labels or query.at_ns:
+            return Feature.TRANSACTIONS
         case ListTransfers() | ListChanges() if query.kinds not in ((), (LegKind.TRANSFER,)):
-            return COLUMN_FEATURES[version_of_kinds(query.kinds)]
-        case GetTransaction() | ListCurrencies() | SumBalances():
             return Feature.TRANSACTIONS
-        case ListAccounts() if query.prefix or query.labels:
-            return Feature.TRANSACTIONS
-        case ListTransfers() if query.reference or query.value_date_min or query.value_date_max:
+        case ListTransfers() if query.reference or query.value_date_min or query.value_date_max or query.caller:
             return Feature.TRANSACTIONS
         case ListTransfers() | ListChanges():
             return Feature.HISTORY

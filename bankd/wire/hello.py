@@ -8,18 +8,13 @@ So does a data directory that has lost acknowledged writes, because it was empti
 """
 
 from collections.abc import Mapping
-from enum import IntEnum, IntFlag, unique
+from enum import IntEnum, unique
 from typing import Final
 
 import attrs
 
 from bankd.core.versions import (
     CLUSTER_VERSION_FIRST,
-    HOLDS_SINCE,
-    MEMOS_SINCE,
-    PERIODS_SINCE,
-    REVERSALS_SINCE,
-    TRANSACTIONS_SINCE,
 )
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
@@ -54,43 +49,6 @@ class PeerRole(IntEnum):
 
 
 _ROLES: Final = {int(role): role for role in PeerRole}
-
-
-@unique
-class Feature(IntFlag):
-    """What a node can do, and a node of version 0.1.0 cannot. Clients ask it only of nodes that announce it."""
-
-    UPGRADE = 1  # the call UpgradeCluster
-    MEMO = 2  # memos of transfers
-    TRACE = 4  # TRACE frames; only while the node records traces
-    REVERSAL = 8  # references of transfers, and reversals
-    HISTORY = 16  # the calls ListTransfers and ListChanges
-    CLOCK = 32  # the messages with which nodes compare their wall clocks
-    TRANSACTIONS = 64  # the calls and fields for transactions, currencies, settings of accounts, and kinds of rows
-    HOLDS = 128  # the calls, legs and fields for holds and velocity limits
-    REPORTS = 256  # balances at a time, the rows of one caller, and rows as columns
-    PERIODS = 512  # the leg, the call and the kind of row for closed periods
-
-
-NO_FEATURES: Final = Feature(0)
-# What a node announces if it knows the columns that came with a cluster version. An older one would ignore them.
-COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
-    CLUSTER_VERSION_FIRST: NO_FEATURES,
-    MEMOS_SINCE: Feature.MEMO,
-    REVERSALS_SINCE: Feature.REVERSAL,
-    TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
-    HOLDS_SINCE: Feature.HOLDS,
-    PERIODS_SINCE: Feature.PERIODS,
-}
-
-
-def features_of(version_max: int) -> int:
-    """Return the features of a program that reads cluster versions up to this one."""
-    if version_max < MEMOS_SINCE:
-        return 0
-    features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
-    features |= Feature.REPORTS if version_max >= PERIODS_SINCE else 0
-    return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)
 
 
 @attrs.frozen

@@ -1,7 +1,10 @@
-"""The calls of the framed protocol, by number. The numbers are on the wire: never reused."""
+"""Number the calls of the framed protocol, and the features that a node announces. No number is ever reused."""
 
-from enum import IntEnum, unique
+from collections.abc import Mapping
+from enum import IntEnum, IntFlag, unique
 from typing import Final
+
+from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
 
 
 @unique
@@ -52,3 +55,36 @@ WRITES: Final = frozenset({Method.CREATE_ACCOUNT, Method.TRANSFER, Method.SUBMIT
 
 DRY_RUN: Final = Method.DRY_RUN  # every read is compared with it
 RAFT: Final = Method.RAFT  # of every message between nodes: a global is faster than a member of an enum
+
+
+@unique
+class Feature(IntFlag):
+    """What a node can do, and a node of version 0.1.0 cannot. Clients ask it only of nodes that announce it."""
+
+    UPGRADE = 1  # the call UpgradeCluster
+    MEMO = 2  # memos of transfers
+    TRACE = 4  # TRACE frames; only while the node records traces
+    REVERSAL = 8  # references of transfers, and reversals
+    HISTORY = 16  # the calls ListTransfers and ListChanges
+    CLOCK = 32  # the messages with which nodes compare their wall clocks
+    # All that came with cluster versions 7 to 9: transactions, currencies, holds, reports and closed periods. Every
+    # released program has all of it or none. It takes four bits because clients of 0.2.0 test them one by one.
+    TRANSACTIONS = 64 | 128 | 256 | 512
+
+
+NO_FEATURES: Final = Feature(0)
+# What a node announces if it knows the columns that came with a cluster version. An older one would ignore them.
+COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
+    CLUSTER_VERSION_FIRST: NO_FEATURES,
+    MEMOS_SINCE: Feature.MEMO,
+    REVERSALS_SINCE: Feature.REVERSAL,
+    TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
+}
+
+
+def features_of(version_max: int) -> int:
+    """Return the features of a program that reads cluster versions up to this one."""
+    if version_max < MEMOS_SINCE:
+        return 0
+    features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
+    return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

@@ -174,13 +174,9 @@ def _list_holds(body: bytes) -> Read | Refusal:
 def _decode_kinds(names: Iterable[str]) -> tuple[LegKind, ...] | Refusal:
     kinds = sorted(set(names))
     if unknown := [name for name in kinds if name not in tuple(LegKind)]:
-        return kind_unknown(unknown[0], LegKind)
+        message = f"no row has the kind {unknown[0][:40]!r}; the kinds are {', '.join(LegKind)}"
+        return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
     return tuple(map(LegKind, kinds))
-
-
-def kind_unknown(name: str, known: Iterable[LegKind]) -> Refusal:
-    message = f"no row has the kind {name[:40]!r}; the kinds are {', '.join(known)}"
-    return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
 
 
 def _list_transfers(body: bytes) -> Read | Refusal:

@@ -20,7 +20,6 @@ from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.core.ledger import excerpt
 from bankd.core.ledger.commands import Command, Unreadable
 from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
-from bankd.core.ledger.queries import ListChanges, ListTransfers
 from bankd.core.ledger.validation import (
     validate_create_account,
     validate_row_count,
@@ -28,12 +27,9 @@ from bankd.core.ledger.validation import (
 )
 from bankd.core.versions import (
     CLUSTER_VERSION_NEWEST,
-    HOLDS_SINCE,
     NEWEST_VERSIONS,
-    PERIODS_SINCE,
     TRANSACTIONS_SINCE,
     Versions,
-    known_kinds,
 )
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import cluster_pb2, dry_run_pb2, entry_pb2
@@ -46,7 +42,6 @@ from bankd.types import (
     LINEARIZABLE,
     AtLeast,
     Bounded,
-    LegKind,
     Linearizable,
     LogIndex,
     NodeId,
@@ -59,7 +54,7 @@ from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import Parsable, is_address, parse
-from bankd.wire.reads import READERS, Read, decode_read_mode, kind_unknown
+from bankd.wire.reads import READERS, Read, decode_read_mode
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
 from bankd.wire.transactions import count_legs, decode_transactions
 
@@ -159,8 +154,7 @@ def decode_request(
             write = read_write(versions, body)
             return _with_origin(write, body, origin, versions) if origin and isinstance(write, Write) else write
         if (read := _READERS.get(method)) is not None:
-            request = read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
-            return request if versions.newest >= CLUSTER_VERSION_NEWEST else _as_older(method, request, versions.newest)
+            return read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
         if method == Method.DRY_RUN and versions.newest >= TRANSACTIONS_SINCE:
             return _dry_run(versions, body)
         return _method_unknown(method)
@@ -173,17 +167,6 @@ def _with_origin(write: Write, body: bytes, origin: bytes, versions: Versions) -
         return write
     command = commands.with_origin(write.command, parse(entry_pb2.Origin, origin))
     return Write(write.method, command, wrap_command(write.method, body, origin))
-
-
-def _as_older(method: int, request: Request | Refusal, version_max: int) -> Request | Refusal:
-    """Return what a program that reads cluster versions up to this one makes of a read."""
-    since = {Method.GET_HOLD: HOLDS_SINCE, Method.LIST_HOLDS: HOLDS_SINCE, Method.LIST_CLOSED_PERIODS: PERIODS_SINCE}
-    if since.get(Method(method), version_max) > version_max:
-        return _method_unknown(method)
-    query, known = request.query if isinstance(request, Read) else None, known_kinds(LegKind, version_max)
-    if isinstance(query, ListTransfers | ListChanges) and (later := set(query.kinds).difference(known)):
-        return kind_unknown(min(later).value, known)
-    return request
 
 
 def _method_unknown(method: int) -> Refusal:

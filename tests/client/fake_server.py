@@ -25,6 +25,7 @@ from bankd.auth.roles import UNAUTHENTICATED
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.core import Ledger
 from bankd.core.replica.refusals import not_leader
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, Versions
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.status import (
     ClusterVersion,
@@ -39,17 +40,8 @@ from bankd.status import (
 from bankd.tls.names import name_in_certificate
 from bankd.types import AccountId, ClusterId, DirectoryId, Linearizable, LogIndex, NodeId, Term, TimeNs
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
-from bankd.wire.hello import (
-    Endpoint,
-    Feature,
-    Hello,
-    PeerRole,
-    check_hello,
-    decode_hello,
-    encode_hello,
-    features_of,
-)
-from bankd.wire.methods import Method
+from bankd.wire.hello import Endpoint, Hello, PeerRole, check_hello, decode_hello, encode_hello
+from bankd.wire.methods import Feature, Method, features_of
 from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import (
@@ -213,6 +205,7 @@ class FakeServer:
         self._lock = Lock()
         self._tls_lock = Lock()
         self._open = set()
+        self.accepts = CLUSTER_VERSION_NEWEST  # it refuses writes that need a later cluster version
         self._threads = []
         self._held = []
         self._listener = socket.socket()
@@ -370,7 +363,7 @@ class FakeServer:
     # Requests
 
     def _request(self, connection, frame, output):
-        request = decode_request(frame.method, frame.body)
+        request = decode_request(frame.method, frame.body, Versions(self.accepts, CLUSTER_VERSION_NEWEST))
         with self._lock:
             step = self._script.popleft() if self._script else Answer()
             self._note(frame, request)

@@ -323,25 +323,18 @@ def test_leg_refuses_accounts_that_are_not_those_of_its_hold(bank):
     ],
 )
 def test_older_node_is_sent_nothing_of_holds(client, server, call):
-    server.reads = TRANSACTIONS_SINCE
+    server.reads = TRANSACTIONS_SINCE - 1
     with pytest.raises(errors.BankError) as refused:
         call(client)
     assert (refused.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])
 
 
-def test_older_node_is_asked_for_the_kinds_that_it_knows(client, server):
-    server.reads = TRANSACTIONS_SINCE
-    client.submit([legs.open("c", velocity=[])])
-    assert [row.kind for row in client.iter_transfers(kinds=list(LegKind))] == ["open"]
-    assert b"expire" not in server.requests[-1][1]
-
-
 @async_client
-async def test_hold_does_not_spoil_the_transactions_that_an_older_node_can_take(client, server):
+async def test_hold_does_not_spoil_the_transactions_that_an_older_cluster_can_take(client, server):
     async def send(leg):
         outcomes.append((await client.try_submit([leg])).ok)
 
-    server.reads, outcomes = TRANSACTIONS_SINCE, []
+    server.accepts, outcomes = TRANSACTIONS_SINCE, []
     async with anyio.create_task_group() as tasks:
         for leg in [legs.transfer("a", "b", 1), legs.hold("a", "b", 1)] * 3:
             tasks.start_soon(send, leg)

@@ -8,7 +8,7 @@ import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, TrialBalance
 from bankd.client.core import calls
-from bankd.core.versions import HOLDS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.embedded import make_node, open_bank_async
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import BankError
@@ -125,7 +125,7 @@ async def test_the_async_client_has_the_same_calls():
 
 def test_an_older_node_is_asked_for_a_log_index_but_never_for_a_time():
     with FakeServer() as server, SyncBankClient(server.address, timeout_s=5) as bank:
-        server.reads = HOLDS_SINCE - 1
+        server.reads = TRANSACTIONS_SINCE - 1
         server.bank.open_account("ann", 5)
         for call in (lambda: bank.trial_balance(at=at("2036-12-01")), lambda: bank.sum_balances(at_index=1)):
             with pytest.raises(BankError) as raised:

@@ -25,7 +25,7 @@ from bankd.core.ledger.validation import validate_transfers, validate_value
 from bankd.core.versions import NEW_FIELDS
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.storage.history import format as history_format
-from bankd.wire.hello import COLUMN_FEATURES, features_of
+from bankd.wire.methods import COLUMN_FEATURES, features_of
 from bankd.wire.snapshots import rows as snapshot_rows
 from tests.core.ledger.bank import Bank, create
 

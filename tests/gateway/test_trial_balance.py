@@ -3,7 +3,7 @@
 import grpc
 import pytest
 
-from bankd.core.versions import HOLDS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.pb.ledger_pb2 import ListAccountsRequest, SumBalancesRequest
 from tests.gateway.harness.calls import Bank, refused
 from tests.gateway.harness.threaded import GatewayThread
@@ -35,7 +35,7 @@ def test_a_future_time_is_marked_and_an_impossible_moment_is_refused(bank, call,
 
 
 def test_an_older_node_gets_no_moment_that_it_would_ignore(node):
-    node.reads = node.bank.version = HOLDS_SINCE - 1
+    node.reads = node.bank.version = TRANSACTIONS_SINCE - 1
     with GatewayThread((node.address,)) as gateway, grpc.insecure_channel(gateway.address) as channel:
         ledger = Bank(channel).ledger
         refusals = [

@@ -9,8 +9,7 @@ from bankd.simulator.history.records import Opened
 from bankd.testing.in_process.world import address_of
 from bankd.tracing.spans import TRACE_BYTES_MAX
 from bankd.wire.frames import FrameKind, encode_frame
-from bankd.wire.hello import Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.client import open_two
 from tests.node.scenarios import in_world

@@ -14,7 +14,7 @@ import attrs
 
 from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
-from bankd.client.core.pending import Call, T
+from bankd.client.core.pending import Call
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
 from bankd.client.hold_results import Hold, HoldsPage
@@ -39,22 +39,20 @@ from bankd.core.ledger.validation import (
     validate_tx_id,
     validate_value,
 )
-from bankd.core.versions import TRANSACTIONS_SINCE, known_kinds, version_of_kinds
 from bankd.errors import Code, Refusal
 from bankd.types import (
     LINEARIZABLE,
     NO_FLOOR,
     AccountId,
     Currency,
-    LegKind,
     ReadMode,
     TransferStatus,
     TxId,
 )
 from bankd.wire import client_codec as codec
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
-from bankd.wire.hello import COLUMN_FEATURES, NO_FEATURES, PROGRAM_TOO_OLD, Feature
-from bankd.wire.methods import Method
+from bankd.wire.hello import PROGRAM_TOO_OLD
+from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.refusal_codec import to_error
 
 PAGE_ACCOUNTS_MAX: Final = 1000
@@ -145,7 +143,7 @@ def list_accounts(
         return AccountsPage(accounts, page.more, index, age_ms, next_after, page.holds_index)
 
     body = codec.encode_list_accounts(after, limit, system, mode, at.index, prefix, packed, at.time_ns)
-    features = Feature.REPORTS if at.time_ns else _transactions_if(prefix or packed)
+    features = _transactions_if(at.time_ns or prefix or packed)
     return Call(Method.LIST_ACCOUNTS, body, decode, features=features)
 
 
@@ -159,7 +157,7 @@ def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: 
         return Sums(tuple(known), found.index, found.provisional)
 
     body = codec.encode_sum_balances(*_account_conditions(prefix, labels), system, mode, at.index, at.time_ns)
-    return Call(Method.SUM_BALANCES, body, decode, features=Feature.REPORTS if is_past else Feature.TRANSACTIONS)
+    return Call(Method.SUM_BALANCES, body, decode, features=Feature.TRANSACTIONS)
 
 
 def _account_conditions(prefix: str, labels: object) -> tuple[str, str]:
@@ -186,7 +184,9 @@ def list_closed_periods(mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
         closings = codec.decode_list_closed_periods(body)
         return tuple([ClosedPeriod(date.fromisoformat(one.last_day), one.index, one.time_ns) for one in closings])
 
-    return Call(Method.LIST_CLOSED_PERIODS, codec.encode_list_closed_periods(mode), decode, features=Feature.PERIODS)
+    return Call(
+        Method.LIST_CLOSED_PERIODS, codec.encode_list_closed_periods(mode), decode, features=Feature.TRANSACTIONS
+    )
 
 
 def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
@@ -195,10 +195,10 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPe
     older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
 
     def for_node(features: int) -> Call[tuple[ClosedPeriod, ...]]:
-        call = asked if features & Feature.PERIODS else older
+        call = asked if features & Feature.TRANSACTIONS else older
         return call._replace(features=Feature.HISTORY, for_node=for_node)
 
-    return for_node(Feature.PERIODS)
+    return for_node(Feature.TRANSACTIONS)
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
@@ -231,12 +231,9 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         return TransfersPage(tuple(found), token, index, age_ms, page.balance)
 
-    def call_for(kinds: tuple[LegKind, ...]) -> Call[TransfersPage]:
-        body = codec.encode_list_transfers(attrs.evolve(query, kinds=kinds), text("page_token", page_token), mode)
-        features = Feature.HISTORY | _transactions_if(kinds or refusals) | (Feature.REPORTS if query.caller else 0)
-        return Call(Method.LIST_TRANSFERS, body, decode, features=features)
-
-    return _with_kinds(call_for, query.kinds)
+    body = codec.encode_list_transfers(query, text("page_token", page_token), mode)
+    features = Feature.HISTORY | _transactions_if(query.kinds or refusals)
+    return Call(Method.LIST_TRANSFERS, body, decode, features=features)
 
 
 def list_changes(
@@ -259,27 +256,11 @@ def list_changes(
         changes, reached, more, index, age_ms = codec.decode_list_changes(body)
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms)
 
-    def call_for(kinds: tuple[LegKind, ...]) -> Call[ChangesPage]:
-        body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
-        features = Feature.HISTORY | _transactions_if(kinds)
-        return Call(Method.LIST_CHANGES, body, decode, features=features, traced=not wait_s)
-
-    return _with_kinds(call_for, row_kinds(kinds))
-
-
-def _with_kinds(call_for: Callable[[tuple[LegKind, ...]], Call[T]], kinds: tuple[LegKind, ...]) -> Call[T]:
-    """Return the call for these kinds of rows. A node that is too old for some is asked only for the others."""
-    call = call_for(kinds)
-    if version_of_kinds(kinds) == TRANSACTIONS_SINCE:
-        return call
-    oldest = min([version_of_kinds([kind]) for kind in kinds])
-    needed = call.features | (COLUMN_FEATURES[oldest] if oldest > TRANSACTIONS_SINCE else NO_FEATURES)
-
-    def for_node(features: int) -> Call[T]:
-        version = max([oldest, *[since for since, feature in COLUMN_FEATURES.items() if features & feature]])
-        return call_for(known_kinds(kinds, version))._replace(features=needed, for_node=for_node)
-
-    return call._replace(features=needed, for_node=for_node)
+    kinds = row_kinds(kinds)
+    body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
+    return Call(
+        Method.LIST_CHANGES, body, decode, features=Feature.HISTORY | _transactions_if(kinds), traced=not wait_s
+    )
 
 
 def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> Call[Transfer]:
@@ -314,7 +295,7 @@ def get_hold(hold_id: TextLike, mode: ReadMode) -> Call[Hold]:
         found, index, _age_ms = codec.decode_get_hold(body)
         return hold_of(found.record, index, found.rows)
 
-    return Call(Method.GET_HOLD, codec.encode_get_hold(hold_id, mode), decode, features=Feature.HOLDS)
+    return Call(Method.GET_HOLD, codec.encode_get_hold(hold_id, mode), decode, features=Feature.TRANSACTIONS)
 
 
 def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: ReadMode) -> Call[HoldsPage]:
@@ -327,7 +308,9 @@ def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: 
         page, index, age_ms = codec.decode_list_holds(body)
         return HoldsPage(tuple([hold_of(record, index) for record in page.records]), page.next_after, index, age_ms)
 
-    return Call(Method.LIST_HOLDS, codec.encode_list_holds(account, after, limit, mode), decode, features=Feature.HOLDS)
+    return Call(
+        Method.LIST_HOLDS, codec.encode_list_holds(account, after, limit, mode), decode, features=Feature.TRANSACTIONS
+    )
 
 
 def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: TextLike, **given: object) -> TransferRow:

@@ -20,8 +20,7 @@ from bankd.types import (
     NodeId,
 )
 from bankd.wire import client_codec as codec
-from bankd.wire.hello import Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.snapshots.calls import snapshot_not_found
 

@@ -25,8 +25,8 @@ from bankd.client.core.pending import Call, Request
 from bankd.errors import HandshakeRefused
 from bankd.tls.names import check_owner
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
-from bankd.wire.hello import NO_FEATURES, Feature, Hello, check_hello, decode_hello, encode_hello
-from bankd.wire.methods import Method
+from bankd.wire.hello import Hello, check_hello, decode_hello, encode_hello
+from bankd.wire.methods import NO_FEATURES, Feature, Method
 
 if TYPE_CHECKING:
     from bankd.tls.session import TlsSession  # programs without TLS never load OpenSSL

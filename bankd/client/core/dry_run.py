@@ -17,8 +17,7 @@ from bankd.core.ledger.excerpt import Names, Write, weight
 from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, LogIndex, ReadMode
 from bankd.wire.client_codec import encode_read_mode
 from bankd.wire.dry_run import decode_dry_response, encode_dry_request
-from bankd.wire.hello import Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 
 
 class Step(NamedTuple):

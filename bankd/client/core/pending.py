@@ -11,8 +11,7 @@ import attrs
 
 from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError
-from bankd.wire.hello import NO_FEATURES, Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import NO_FEATURES, Feature, Method
 
 if TYPE_CHECKING:
     from bankd.tracing.client import CallSpan  # OpenTelemetry is loaded only by programs that use it

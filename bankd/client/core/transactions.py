@@ -28,8 +28,7 @@ from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
 from bankd.wire.client_codec import without_repeated_transactions
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.hello import COLUMN_FEATURES, Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
 
@@ -54,8 +53,7 @@ class TransactionRow(Row[Transaction]):
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
-        features = COLUMN_FEATURES[max([row.since for row in rows])]
-        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]), features)
+        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]))
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
@@ -71,13 +69,12 @@ class TransactionBatch:
 
     transactions: Sequence[commands.Transaction]
     body: bytes
-    features: Feature
 
     def validate(self) -> None:
         return None
 
     def call(self) -> Call[list[Transaction]]:
-        method, features = Method.SUBMIT_TRANSACTIONS, self.features
+        method, features = Method.SUBMIT_TRANSACTIONS, Feature.TRANSACTIONS
         return Call(method, self.body, self.decode, write=True, features=features, decode_again=self.decode_again)
 
     def decode_again(self, body: bytes) -> list[Transaction]:

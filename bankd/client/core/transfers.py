@@ -25,8 +25,7 @@ from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_M
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers, without_repeats
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
-from bankd.wire.hello import COLUMN_FEATURES, Feature
-from bankd.wire.methods import Method
+from bankd.wire.methods import COLUMN_FEATURES, Feature, Method
 
 # The fields of a row, in the order of the columns of SubmitTransfers.
 _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")

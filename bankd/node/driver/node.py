@@ -68,8 +68,8 @@ from bankd.status import MeshStatus, NodeStatus, SecurityStatus, SnapshotPart
 from bankd.storage.log.damaged_log import remove_marker
 from bankd.tracing.setup import is_on
 from bankd.types import DRY_RUNS_MAX, NodeId, Report
-from bankd.wire.hello import Feature, Hello, PeerRole, features_of
-from bankd.wire.methods import DRY_RUN, WRITES
+from bankd.wire.hello import Hello, PeerRole
+from bankd.wire.methods import DRY_RUN, WRITES, Feature, features_of
 from bankd.wire.reads import Read
 from bankd.wire.requests import ReadSnapshot
 

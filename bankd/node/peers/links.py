@@ -43,8 +43,8 @@ from bankd.node.peers.forwarding import AsSeen, Caller, ForwardedCall
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
-from bankd.wire.hello import Feature, Hello, check_program
-from bankd.wire.methods import Method
+from bankd.wire.hello import Hello, check_program
+from bankd.wire.methods import Feature, Method
 
 log = logging.getLogger("bankd.node.links")
 

@@ -40,8 +40,8 @@ from bankd.node.peers.links import PeerLink
 from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.frames import ITEM, encode_frame
-from bankd.wire.hello import Endpoint, Feature, Hello
-from bankd.wire.methods import RAFT
+from bankd.wire.hello import Endpoint, Hello
+from bankd.wire.methods import RAFT, Feature
 from bankd.wire.peers.raft_codec import encode_message
 from bankd.wire.requests import ChangeMembers
 

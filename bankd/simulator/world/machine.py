@@ -40,7 +40,8 @@ from bankd.simulator.world.random import Stream
 from bankd.snapshot.start import Admission, cluster_id_of, make_replica, open_disk, raft_options
 from bankd.status import Newcomer
 from bankd.types import DirectoryId, NodeId
-from bankd.wire.hello import Feature, Hello
+from bankd.wire.hello import Hello
+from bankd.wire.methods import Feature
 
 SUPERVISOR_NS: Final = 1_000_000_000  # A process that ended by itself starts again after this time.
 HELD_MAX: Final = 1_000  # At most this many events wait for a suspended process. Further ones are lost.

@@ -9,7 +9,8 @@ from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.data_loss import KnownPeers
 from bankd.snapshot.start import Opened
 from bankd.types import DirectoryId, NodeId
-from bankd.wire.hello import NO_FEATURES, PROGRAM_TOO_OLD, Feature, Hello, PeerRole, check_program
+from bankd.wire.hello import PROGRAM_TOO_OLD, Hello, PeerRole, check_program
+from bankd.wire.methods import NO_FEATURES, Feature
 
 PORT: Final = 7401
 

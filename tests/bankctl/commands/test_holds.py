@@ -196,9 +196,9 @@ def test_the_id_of_a_transaction_suggests_the_holds_that_it_placed_and_not_one_t
 
 
 def test_an_older_cluster_says_what_it_cannot_and_still_lists_all_kinds(ask, server, tmp_path):
-    server.reads = server.bank.version = TRANSACTIONS_SINCE
-    for line in (STAY, "hold list", "hold capture stay", "account update ann --velocity out/day=1"):
-        assert "PROGRAM_TOO_OLD" in ask(line).err, line
+    server.accepts = server.bank.version = TRANSACTIONS_SINCE
+    for line in (STAY, "account update ann --velocity out/day=1"):
+        assert "CLUSTER_VERSION_TOO_LOW" in ask(line).err, line
     ask("account update ann --floor -1")
     assert "update" in ask("history --kind all").out
     assert "5 changes added" in ask(f"export {tmp_path}/all.csv").out

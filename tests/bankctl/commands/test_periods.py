@@ -102,7 +102,7 @@ def test_python_client_raises_a_class_for_each_refusal(server, ask):
             bank.close_period("2036-12-02")
 
 
-def test_older_node_makes_statements_and_lists_all_kinds_but_closes_nothing(server, ask):
-    server.reads = server.bank.version = HOLDS_SINCE
+def test_older_cluster_makes_statements_and_lists_all_kinds_but_closes_nothing(server, ask):
+    server.accepts = server.bank.version = HOLDS_SINCE
     assert [ask(line).exit for line in ("statement acct1 --month 2036-11", "history --kind all")] == [Exit.OK] * 2
-    assert "PROGRAM_TOO_OLD" in ask("period close 2036-11").err
+    assert "CLUSTER_VERSION_TOO_LOW" in ask("period close 2036-11").err

@@ -9,7 +9,7 @@ import pytest
 from bankctl.commands import account_list
 from bankd.auth.tenants import narrow
 from bankd.core.ledger.reads.past_balances import PastBalances
-from bankd.core.versions import HOLDS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.commands.test_history import paid, server  # noqa: F401
 
@@ -118,7 +118,7 @@ def test_an_unusual_moment_is_explained(ask, flags, exit_code, said):
 
 
 def test_an_older_node_lists_nothing_in_place_of_a_time(ask, server):  # noqa: F811
-    server.reads = HOLDS_SINCE - 1
+    server.reads = TRANSACTIONS_SINCE - 1
     ran = ask("account list --at 2025-12-01")
     assert (ran.exit, ran.lines, "PROGRAM_TOO_OLD" in ran.err) == (Exit.UNAVAILABLE, [], True)
 

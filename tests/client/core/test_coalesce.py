@@ -26,7 +26,7 @@ from bankd.errors import (
 from bankd.pb import ledger_pb2
 from bankd.types import ROW_ID_CONFLICT, TransferStatus
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind
-from bankd.wire.hello import Feature
+from bankd.wire.methods import Feature
 from tests.client.table import NO_LEADER, Table, tx_ids
 
 
