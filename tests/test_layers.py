@@ -49,7 +49,7 @@ MAY_IMPORT = {
     "temporary": frozenset({"errors", "file_errors", "os_files"}),
     "process": VALUES | {"config"},
     "tls": VALUES | {"file_errors"},
-    "auth": VALUES | {"core.ledger", "core.replica.refusals", "wire.methods"},
+    "auth": VALUES | {"core.ledger", "core.replica.refusals", "wire.call_table", "wire.methods"},
     "http": VALUES | {"auth", "tls"},
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
     "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),

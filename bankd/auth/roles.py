@@ -1,4 +1,4 @@
-"""Which call needs which role. The node that a caller is connected to checks every call with this table.
+"""What each role may do. The node that a caller is connected to checks every call against its row in the call table.
 
 | role | may |
 |---|---|
@@ -33,7 +33,8 @@ from bankd.auth import tenants
 from bankd.core.ledger.commands import Command, CreateAccount, Leg, SubmitTransactions, SubmitTransfers
 from bankd.errors import Code, Refusal
 from bankd.types import OPENING_ACCOUNT, AccountId, LegKind
-from bankd.wire.methods import METHODS, WRITES, Method
+from bankd.wire.call_table import RPCS, Access
+from bankd.wire.methods import METHODS, WRITES
 
 
 @unique
@@ -52,34 +53,8 @@ WITH_ACCOUNTS: Final = (Role.TELLER, Role.MANAGER)  # their writes are limited t
 TELLERS: Final = frozenset({*WITH_ACCOUNTS, Role.ADMIN})
 OPERATORS: Final = frozenset({Role.OPERATOR, Role.ADMIN})
 
-ALLOWED: Final[Mapping[int, Set[Role]]] = {  # by method
-    Method.CREATE_ACCOUNT: TELLERS,
-    Method.TRANSFER: TELLERS,
-    Method.SUBMIT_TRANSFERS: TELLERS,
-    Method.SUBMIT_TRANSACTIONS: TELLERS,
-    Method.GET_BALANCE: ALL,
-    Method.GET_ACCOUNT: ALL,
-    Method.LIST_ACCOUNTS: ALL,
-    Method.LIST_TRANSFERS: ALL,
-    Method.LIST_CHANGES: ALL,
-    Method.GET_TRANSFER_STATUS: ALL,
-    Method.GET_TRANSACTION: ALL,
-    Method.LIST_CURRENCIES: ALL,
-    Method.SUM_BALANCES: ALL,
-    Method.GET_HOLD: ALL,
-    Method.LIST_HOLDS: ALL,
-    Method.READ_BLOCKS: ALL,  # it shows nothing that lists do not show
-    Method.LIST_CLOSED_PERIODS: ALL,
-    Method.DRY_RUN: ALL,  # it shows nothing that reads do not show, and says whether the real calls would be denied
-    Method.GET_NODE_STATUS: ALL,
-    Method.GET_MEMBERS: ALL,
-    Method.GET_DIGEST: OPERATORS,
-    Method.TRANSFER_LEADERSHIP: OPERATORS,
-    Method.TRIGGER_SNAPSHOT: OPERATORS,
-    Method.READ_SNAPSHOT: OPERATORS,  # a snapshot holds all accounts
-    Method.CHANGE_MEMBERS: OPERATORS,
-    Method.UPGRADE_CLUSTER: OPERATORS,
-}
+_WITH_ACCESS: Final = {Access.READ: ALL, Access.WRITE: TELLERS, Access.OPERATE: OPERATORS}
+ALLOWED: Final[Mapping[int, Set[Role]]] = {method: _WITH_ACCESS[rpc.access] for method, rpc in RPCS.items()}
 
 PAGES: Final[Mapping[str, Set[Role] | None]] = {  # of the HTTP side, by path
     "/": None,  # the dashboard: its files hold no data, and need no role

@@ -6,14 +6,14 @@ With id prefixes, each id of its writes must begin with one of them. With target
 pays or holds for.
 
 With read prefixes, it sees the accounts *within* them, and the rows and holds that name one of these. It may write only
-rows that it sees. The tables below list all that such a caller gets: a call, a kind of leg, a field of a read or a kind
-of answer that is not listed is denied, and so is every page with data. So new ones stay closed until they are listed.
+rows that it sees. The call table and the lists below have all that such a caller gets. A call, a kind of leg, a field
+of a read or a kind of answer that they do not list is denied, and so is every page with data. So new ones stay closed.
 
 A refusal by these rules follows from the request and the rights alone (K17). Only a read by id needs the row, and
 a row of others is then not found, exactly as one that does not exist.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from itertools import compress
 from typing import Any, Final, TypeVar
 
@@ -52,56 +52,13 @@ from bankd.core.ledger.reads.within import (
 from bankd.errors import Code, Refusal
 from bankd.status import NodeStatus
 from bankd.types import ROW_ID_CONFLICT, LegKind, LogIndex, TimeNs
-from bankd.wire.methods import WRITES, Method
+from bankd.wire.call_table import RPCS
 
-OPEN_METHODS: Final = WRITES | {
-    Method.GET_BALANCE,
-    Method.GET_ACCOUNT,
-    Method.LIST_ACCOUNTS,
-    Method.SUM_BALANCES,
-    Method.LIST_TRANSFERS,
-    Method.LIST_CHANGES,
-    Method.GET_TRANSFER_STATUS,
-    Method.GET_TRANSACTION,
-    Method.GET_HOLD,
-    Method.LIST_HOLDS,
-    Method.LIST_CURRENCIES,
-    Method.LIST_CLOSED_PERIODS,
-    Method.DRY_RUN,
-    Method.GET_NODE_STATUS,  # Gateways test a token with it, and clients ask for the cluster version.
-}
+_OPEN: Final = [rpc for rpc in RPCS.values() if rpc.tenant_fields is not None]
+OPEN_METHODS: Final = frozenset(rpc.method for rpc in _OPEN)
+OPEN_FIELDS: Final = {rpc.request: frozenset((rpc.tenant_fields or "").split()) for rpc in _OPEN}
 OPEN_LEGS: Final = WITH_TWO_ACCOUNTS | {LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK}
-OPEN_FIELDS: Final[Mapping[type, frozenset[str]]] = {
-    kind: frozenset(names.split())
-    for kind, names in {
-        queries.GetBalance: "account",
-        queries.GetAccount: "account",
-        queries.ListAccounts: "after limit system at_index at_ns prefix labels within",
-        queries.SumBalances: "prefix labels system at_index at_ns within",
-        queries.ListTransfers: "account since_ns until_ns until_index statuses text newest_first limit position mark "
-        "kinds reference value_date_min value_date_max caller within",
-        queries.ListChanges: "after account limit mark kinds",
-        queries.GetTransfer: "tx_id within",
-        queries.GetTransaction: "tx_id",
-        queries.GetHold: "hold_id",
-        queries.ListHolds: "account after limit within progress",
-        queries.ListCurrencies: "",
-        queries.ListClosedPeriods: "",
-        queries.DryRun: "commands at_index carried keep is_denied within progress",
-    }.items()
-}
-# These answers have only what the query has selected, or what all callers share.
-_SHOWN_WHOLE: Final = (
-    queries.BalanceFound,
-    queries.AccountFound,
-    queries.AccountsPage,
-    queries.SumsFound,
-    queries.HoldsPage,
-    queries.CurrenciesFound,
-    queries.ClosingsFound,
-    queries.NotFound,
-    queries.OtherHistory,
-)
+_SHOWN_WHOLE: Final = {queries.NotFound, queries.OtherHistory, *[rpc.answer for rpc in _OPEN if rpc.is_shown_whole]}
 _SHOWN_OF_STATUS: Final = (
     *("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "members", "refilling"),
     *("last_index", "commit_index", "applied_index", "catches_up", "version", "cluster_version", "cluster_version_max"),
@@ -250,7 +207,7 @@ def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Ref
             pairs = zip(query.commands, answer.outcomes, strict=True)
             return attrs.evolve(answer, outcomes=[outcome_as_seen(within, *pair) for pair in pairs])
         case _:
-            return answer if isinstance(answer, _SHOWN_WHOLE) else WHOLE_BANK_DENIED
+            return answer if type(answer) in _SHOWN_WHOLE else WHOLE_BANK_DENIED
 
 
 def outcome_as_seen(within: Within, command: Command, outcome: Outcome) -> Outcome:

@@ -18,7 +18,7 @@ from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import RunningSums, Sums, Transaction, TrialBalance
 from bankd.core.ledger.commands import AccountCreated
-from bankd.core.ledger.queries import Moment
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, Moment
 from bankd.core.velocity import Limit, LimitUse, period_end_ns
 from bankd.errors import (
     AccountExists,
@@ -294,9 +294,7 @@ class AccountOperations(Client, Protocol):
         while not pages or pages[-1].more:
             after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
             when, mode = _moment_of(self, at, index, read, None)
-            call = calls.list_accounts(
-                after, calls.PAGE_ACCOUNTS_MAX, True, mode, when, prefix, labels, balances_only=True
-            )
+            call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, when, prefix, labels, balances_only=True)
             pages.append(await run(self, call, timeout_s))
             sums.add(pages[-1].accounts)
         currencies = await run(self, calls.list_currencies(LINEARIZABLE), timeout_s) if sums.has_codes else None

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from datetime import date
 from math import inf
-from typing import Final, Protocol, TypedDict, Unpack, cast
+from typing import Protocol, TypedDict, Unpack, cast
 
 import attrs
 
@@ -17,8 +17,6 @@ from bankd.client.results import Balance, ChangesPage, Transfer, TransfersPage
 from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import ListTransfers
 from bankd.types import LINEARIZABLE, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
-
-PAGE_TRANSFERS_MAX: Final = 1000
 
 
 class Conditions(TypedDict, total=False):

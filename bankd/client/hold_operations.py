@@ -15,8 +15,6 @@ from bankd.client.results import Transfer
 from bankd.errors import HoldNotFound
 from bankd.types import LINEARIZABLE, HoldState, ReadMode
 
-PAGE_HOLDS_MAX: Final = 1000
-
 _OPEN: Final = HoldState.OPEN  # a global is faster than a member of an enum
 
 

@@ -10,10 +10,11 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import first_of_month, moment, one_of, read_mode, start_of_day, time_zone, whole
-from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, history_call
+from bankd.client.history_operations import Conditions, history_call
 from bankd.client.operations import Client, run, wall_ns
 from bankd.client.result_parts import currency_json, rfc3339, without_none
 from bankd.client.results import Account, Transfer, TransfersPage
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import AccountNotFound, BankError, Code, Refusal
 from bankd.json_result import Json, json_result
 from bankd.types import LINEARIZABLE, ReadMode, TransferStatus
@@ -332,7 +333,7 @@ class StatementReader:
         return await self._next_page(since=period.since_ns, until=period.until_ns, statuses=_PAID, read=self._read)
 
     async def _next_page(self, **conditions: Unpack[Conditions]) -> TransfersPage:
-        page = await self._page(PAGE_TRANSFERS_MAX, **conditions)
+        page = await self._page(PAGE_RECORDS_MAX, **conditions)
         self._token = page.next_page_token
         return page
 

@@ -11,12 +11,11 @@ from bankd.client.account_operations import AccountOperations
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.core.calls import PAGE_ACCOUNTS_MAX
 from bankd.client.drivers.base import blocking, run_blocking
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.dry_run_operations import DryRunOperations
-from bankd.client.history_operations import PAGE_TRANSFERS_MAX, Conditions, HistoryOperations, begin_watch
-from bankd.client.hold_operations import PAGE_HOLDS_MAX, HoldOperations
+from bankd.client.history_operations import Conditions, HistoryOperations, begin_watch
+from bankd.client.hold_operations import HoldOperations
 from bankd.client.hold_results import Hold
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
@@ -32,6 +31,7 @@ from bankd.client.retry import RetryPolicy
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.watch import OnError
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, LegKind, ReadMode
 
@@ -186,7 +186,7 @@ class SyncBankClient:
         while True:
             page = self.list_accounts(
                 after=after,
-                limit=PAGE_ACCOUNTS_MAX,
+                limit=PAGE_RECORDS_MAX,
                 system=system,
                 read=read,
                 timeout_s=timeout_s,
@@ -211,7 +211,7 @@ class SyncBankClient:
         """
         after = ""
         while True:
-            page = self.list_holds(account, after=after, limit=PAGE_HOLDS_MAX, read=read, timeout_s=timeout_s)
+            page = self.list_holds(account, after=after, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s)
             yield from page.holds
             after = page.next_after
             if not after:
@@ -227,7 +227,7 @@ class SyncBankClient:
         token = ""
         while True:
             page = self.list_transfers(
-                account, limit=PAGE_TRANSFERS_MAX, page_token=token, timeout_s=timeout_s, **conditions
+                account, limit=PAGE_RECORDS_MAX, page_token=token, timeout_s=timeout_s, **conditions
             )
             yield from page.transfers
             token = page.next_page_token

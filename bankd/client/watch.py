@@ -12,10 +12,10 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.drivers.base import Driver
 from bankd.client.results import ChangesPage
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import BankError
 from bankd.types import LegKind, ReadMode
 
-PAGE_CHANGES_MAX: Final = 1000
 WAIT_S: Final = 10.0  # how long one call waits for a change, so that a watch of an idle bank makes few calls
 RETRY_S: Final = 0.5  # the pause after a call has failed
 
@@ -56,7 +56,7 @@ class Watch:
                     return None
                 wait_s = min(WAIT_S, left_s)
                 timeout_s = min(timeout_s + wait_s, left_s)
-            call = calls.list_changes(self._account, self.after, PAGE_CHANGES_MAX, wait_s, self._read, self._kinds)
+            call = calls.list_changes(self._account, self.after, PAGE_RECORDS_MAX, wait_s, self._read, self._kinds)
             try:
                 page = await self._driver.run(call, timeout_s)
             except BankError as error:

@@ -13,12 +13,13 @@ from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
 from bankd.core.versions import Versions
 from bankd.errors import Code, Refusal
+from bankd.wire.call_table import RPCS
 from bankd.wire.hello import Hello
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import decode_request
 
 # Only the leader answers these methods, so other nodes forward them. Every node answers the rest.
-LEADER_ONLY: Final = WRITES | {Method.TRANSFER_LEADERSHIP, Method.CHANGE_MEMBERS, Method.UPGRADE_CLUSTER}
+LEADER_ONLY: Final = WRITES | {rpc.method for rpc in RPCS.values() if rpc.needs_leader}
 
 LEADERSHIP_UNKNOWN: Final = Refusal(
     Code.UNKNOWN, "OUTCOME_UNKNOWN", "the connection to the leader was lost: ask GetNodeStatus who leads now"

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Protocol, TypeVar, cast
 
 from bankd.client import RetryPolicy, SyncBankClient
-from bankd.client.core.pending import Call
+from bankd.client.core.calls import read_call
 from bankd.client.drivers.base import run_blocking
 from bankd.core.ledger.filed import RowKind, of_kind
-from bankd.core.ledger.queries import BlocksFound
+from bankd.core.ledger.queries import BlocksFound, ReadBlocks
 from bankd.core.ledger.state.blocks import ROWS_MAX, AccountRows, EntryRows, StateHead, TransferRows
 from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.errors import BankError, NotAllowed, ProtocolError
@@ -23,8 +23,7 @@ from bankd.snapshot.files import blocks_in, open_snapshot
 from bankd.storage.files.damage import damaged
 from bankd.storage.history.format import HistoryBlock, decode_block, encode_block
 from bankd.types import AtLeast, LogIndex
-from bankd.wire.methods import Feature, Method
-from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_read_blocks
+from bankd.wire.snapshots.block_reads import decode_blocks_found
 
 T = TypeVar("T")
 
@@ -95,8 +94,7 @@ class NodeSource:
         return found
 
     def _ask(self, of_accounts: bool, first: int, decode: Callable[[bytes], T]) -> T:
-        body = encode_read_blocks(of_accounts, first, AtLeast(self._index))
-        call = Call(Method.READ_BLOCKS, body, decode, features=Feature.TRANSACTIONS)
+        call = read_call(ReadBlocks(of_accounts, first), AtLeast(self._index), decode)
         while True:
             endpoint, driver = self._drivers[0]
             try:

@@ -29,24 +29,12 @@ from bankd.client.core.transfers import needed_features
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.core.columns import needed_version
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
-from bankd.core.ledger.queries import (
-    GetHold,
-    GetTransaction,
-    ListAccounts,
-    ListChanges,
-    ListClosedPeriods,
-    ListCurrencies,
-    ListHolds,
-    ListTransfers,
-    Query,
-    SumBalances,
-)
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.gateway.rows import GATHERED_BYTES_MAX, TransactionRow, TransferRow
 from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.grpc_api.errors import to_refusal
 from bankd.pb import ledger_pb2
-from bankd.types import LegKind
+from bankd.wire.call_table import RPCS
 from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.page_token import split_suffix
@@ -81,7 +69,8 @@ class BankGateway:
                 return nothing
             case Read(query=query):
                 body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
-                return self._forward(Call(method, body, bytes, features=_needed_features(query)), timeout_s, answer)
+                read = Call(method, body, bytes, features=RPCS[method].needed_features(query))
+                return self._forward(read, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
                 row = TransferRow(
                     idempotency_key=columns.tx_ids[0], since=needed_version(columns.optional), command=columns
@@ -180,23 +169,6 @@ def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
         return pending.take()
     except OutcomeUnknown as error:
         raise OutcomeUnknown(opening_unknown(command, error.refusal)) from None
-
-
-def _needed_features(query: Query) -> Feature:
-    """Return what a node must announce to be asked this. An older one would ignore the conditions that it lacks."""
-    match query:
-        case GetTransaction() | ListCurrencies() | SumBalances() | GetHold() | ListHolds() | ListClosedPeriods():
-            return Feature.TRANSACTIONS
-        case ListAccounts() if query.prefix or query.labels or query.at_ns:
-            return Feature.TRANSACTIONS
-        case ListTransfers() | ListChanges() if query.kinds not in ((), (LegKind.TRANSFER,)):
-            return Feature.TRANSACTIONS
-        case ListTransfers() if query.reference or query.value_date_min or query.value_date_max or query.caller:
-            return Feature.TRANSACTIONS
-        case ListTransfers() | ListChanges():
-            return Feature.HISTORY
-        case _:
-            return NO_FEATURES
 
 
 def _with_suffix_apart(method: Method, body: bytes) -> bytes:

@@ -24,30 +24,16 @@ from bankd.grpc_api.errors import of_transactions, to_grpc
 from bankd.grpc_server import calls
 from bankd.grpc_server.calls import Call
 from bankd.http.histogram import Histogram
+from bankd.pb import bank_pb2, ledger_pb2
+from bankd.wire.call_table import RPCS
 from bankd.wire.methods import WRITES, Method
 
+_LISTED: Final = {rpc.descriptor: rpc.method for rpc in RPCS.values()}
+# The calls of each public service, by their names. A method that has no row in the table of calls is not served.
 SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {
-    "bank.v1.BankService": {
-        "CreateAccount": Method.CREATE_ACCOUNT,
-        "GetBalance": Method.GET_BALANCE,
-        "Transfer": Method.TRANSFER,
-        "GetTransferStatus": Method.GET_TRANSFER_STATUS,
-    },
-    "bank.v1.LedgerService": {
-        "SubmitTransfers": Method.SUBMIT_TRANSFERS,
-        "GetAccount": Method.GET_ACCOUNT,
-        "ListAccounts": Method.LIST_ACCOUNTS,
-        "ListTransfers": Method.LIST_TRANSFERS,
-        "ListChanges": Method.LIST_CHANGES,
-        "SubmitTransactions": Method.SUBMIT_TRANSACTIONS,
-        "GetTransaction": Method.GET_TRANSACTION,
-        "ListCurrencies": Method.LIST_CURRENCIES,
-        "SumBalances": Method.SUM_BALANCES,
-        "DryRun": Method.DRY_RUN,
-        "GetHold": Method.GET_HOLD,
-        "ListHolds": Method.LIST_HOLDS,
-        "ListClosedPeriods": Method.LIST_CLOSED_PERIODS,
-    },
+    service.full_name: {one.name: _LISTED[one] for one in service.methods if one in _LISTED}
+    for file in (bank_pb2, ledger_pb2)
+    for service in file.DESCRIPTOR.services_by_name.values()
 }
 
 TIMEOUT_S_DEFAULT: Final = 5.0  # for a caller without a deadline: one failover (1 to 2 s) fits in

@@ -31,9 +31,9 @@ from bankd.core.ledger.filed import (
     Wanted,
     of_kind,
 )
-from bankd.core.ledger.queries import ListTransfers, Moment
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.reads.conditions import exact_value, row_matches, tests_values
-from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, ROWS_READ_MAX, VALUES_READ_MAX
+from bankd.core.ledger.reads.history import ROWS_READ_MAX, VALUES_READ_MAX
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.filed_balances import balances_before
 from bankd.snapshot.history_search import Passed, Search

@@ -1,28 +1,26 @@
 """The client's side of every call: requests to bytes, response bytes to values.
 
+Most calls are converted by name, as their rows in `call_table.py` say. The others have functions of their own here.
+
 Encoders take what was checked already (bankd.core.ledger.validation): an id that is not UTF-8 or an amount
 outside 64 bits is the caller's bug. Decoders trust nothing: a response that is malformed, or no answer
 to what was asked, raises ProtocolError, and the connection that brought it must be closed.
 """
 
-from collections.abc import Iterable
-from typing import Any, Final, assert_never
+from typing import Any, Final, TypeVar, assert_never
 
-from bankd.core.days import is_day
-from bankd.core.labels import unpack_labels
-from bankd.core.ledger.commands import AccountCreated, AccountRecord, Closing, RowDetail, TransferRecord, TransfersDone
+from google.protobuf.message import Message
+
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, RowDetail, TransferRecord, TransfersDone
 from bankd.core.ledger.queries import (
-    AccountsPage,
     BalanceFound,
-    BalanceSum,
-    HoldFound,
-    HoldsPage,
+    ListChanges,
     ListTransfers,
-    SumsFound,
+    Query,
     TransfersPage,
 )
 from bankd.errors import ProtocolError
-from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
+from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import (
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
@@ -33,90 +31,37 @@ from bankd.types import (
     Lease,
     Linearizable,
     LogIndex,
-    NodeId,
     ReadMode,
     Stale,
     TimeNs,
     TxId,
 )
+from bankd.wire.by_name import Converter, to_value
+from bankd.wire.call_table import RPC_OF
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.page_token import split_suffix
-from bankd.wire.protobuf import known, parse, to_value
-from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_hold, decode_outcome, decode_row
-from bankd.wire.snapshots.calls import (
-    decode_snapshot_part,
-    decode_snapshot_taken,
-    encode_snapshot_read,
-    encode_snapshot_trigger,
-)
-from bankd.wire.status_codec import (
-    decode_cluster_version,
-    decode_digest_report,
-    decode_leadership_moved,
-    decode_membership_report,
-    decode_mesh_status,
-    decode_node_status,
-    encode_change,
-    encode_upgrade,
-)
+from bankd.wire.protobuf import known, parse
+from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_outcome, decode_row
 from bankd.wire.transactions import decode_reason, decode_use
 
-__all__ = [
-    "decode_cluster_version",
-    "decode_create_account",
-    "decode_digest",
-    "decode_get_account",
-    "decode_get_balance",
-    "decode_get_hold",
-    "decode_get_transaction",
-    "decode_get_transfer_status",
-    "decode_list_accounts",
-    "decode_list_changes",
-    "decode_list_closed_periods",
-    "decode_list_currencies",
-    "decode_list_holds",
-    "decode_list_transfers",
-    "decode_members",
-    "decode_membership_report",
-    "decode_node_status",
-    "decode_snapshot_part",
-    "decode_snapshot_taken",
-    "decode_submit_transfers",
-    "decode_sum_balances",
-    "decode_transfer_leadership",
-    "encode_change",
-    "encode_create_account",
-    "encode_digest",
-    "encode_get_account",
-    "encode_get_balance",
-    "encode_get_hold",
-    "encode_get_transaction",
-    "encode_get_transfer_status",
-    "encode_list_accounts",
-    "encode_list_changes",
-    "encode_list_closed_periods",
-    "encode_list_currencies",
-    "encode_list_holds",
-    "encode_list_transfers",
-    "encode_members",
-    "encode_node_status",
-    "encode_snapshot_read",
-    "encode_snapshot_trigger",
-    "encode_submit_transfers",
-    "encode_sum_balances",
-    "encode_transfer_leadership",
-    "encode_upgrade",
-    "without_repeated_transactions",
-    "without_repeats",
-]
-
-decode_digest = decode_digest_report
-decode_members = decode_mesh_status
-decode_transfer_leadership = decode_leadership_moved
+A = TypeVar("A")
 
 ReadChange = tuple[str, AccountRecord | TransferRecord, int | None]  # with its position, and the balance after it
 
 _ROW_OUTCOMES: Final = bytes([*STATUSES, ROW_MALFORMED, ROW_ID_CONFLICT])
+
+
+def encode_request(request: object, **fields: object) -> bytes:
+    """Encode a request by name. `fields` has those of the message that the request lacks."""
+    message: Message = RPC_OF[type(request)].requests.to_message(request, **fields)
+    return message.SerializeToString(deterministic=True)
+
+
+def decode_answer(answer_class: type[A], body: bytes) -> tuple[A, LogIndex, int]:
+    """Decode an answer by name. Return it with the index that it reflects and its age in milliseconds, or 0."""
+    converter: Converter[A, Any] = RPC_OF[answer_class].answers
+    response = parse(converter.message_class, body)
+    return converter.to_value(response), LogIndex(getattr(response, "index", 0)), getattr(response, "age_ms", 0)
 
 
 # Writes
@@ -228,6 +173,10 @@ def encode_read_mode(mode: ReadMode) -> bank_pb2.ReadOptions:
             assert_never(mode)
 
 
+def encode_read(query: Query, mode: ReadMode, **fields: object) -> bytes:
+    return encode_request(query, read=encode_read_mode(mode), **fields)
+
+
 def encode_get_balance(account: str, mode: ReadMode) -> bytes:
     return bank_pb2.GetBalanceRequest(
         account=bank_pb2.AccountId(id=account), read=encode_read_mode(mode)
@@ -242,12 +191,6 @@ def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, BalanceFound]:
     return found.balance, LogIndex(response.index), response.age_ms, found
 
 
-def encode_get_transfer_status(tx_id: str, mode: ReadMode) -> bytes:
-    return bank_pb2.GetTransferStatusRequest(
-        client_tx_id=bank_pb2.ClientTxId(id=tx_id), read=encode_read_mode(mode)
-    ).SerializeToString()
-
-
 def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord, LogIndex, int]:
     """`tx_id` is what was asked for: the answer does not repeat it."""
     response = parse(bank_pb2.GetTransferStatusResponse, body)
@@ -257,152 +200,9 @@ def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord,
     return record, LogIndex(response.read_index), response.age_ms
 
 
-def encode_get_transaction(tx_id: str, mode: ReadMode) -> bytes:
-    return ledger_pb2.GetTransactionRequest(tx_id=tx_id, read=encode_read_mode(mode)).SerializeToString()
-
-
-def decode_get_transaction(body: bytes) -> tuple[tuple[TransferRecord, ...], LogIndex, int]:
-    response = parse(ledger_pb2.GetTransactionResponse, body)
-    rows = response.rows
-    if not rows or not min(rows[0].legs, 1) < len(rows) <= rows[0].legs + 1:  # A tenant gets only its own legs.
-        raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
-    return tuple(map(decode_row, rows)), LogIndex(response.index), response.age_ms
-
-
-def encode_get_hold(hold_id: str, mode: ReadMode) -> bytes:
-    return ledger_pb2.GetHoldRequest(hold=hold_id, read=encode_read_mode(mode)).SerializeToString()
-
-
-def decode_get_hold(body: bytes) -> tuple[HoldFound, LogIndex, int]:
-    response = parse(ledger_pb2.GetHoldResponse, body)
-    found = HoldFound(decode_hold(response.hold), tuple(map(decode_row, response.rows)))
-    return found, LogIndex(response.index), response.age_ms
-
-
-def encode_list_holds(account: str | None, after: str, limit: int, mode: ReadMode) -> bytes:
-    return ledger_pb2.ListHoldsRequest(
-        account=None if account is None else bank_pb2.AccountId(id=account),
-        after=after,
-        limit=limit,
-        read=encode_read_mode(mode),
-    ).SerializeToString()
-
-
-def decode_list_holds(body: bytes) -> tuple[HoldsPage, LogIndex, int]:
-    response = parse(ledger_pb2.ListHoldsResponse, body)
-    page = HoldsPage(tuple(map(decode_hold, response.holds)), response.next_after)
-    return page, LogIndex(response.index), response.age_ms
-
-
-def encode_list_closed_periods(mode: ReadMode) -> bytes:
-    return ledger_pb2.ListClosedPeriodsRequest(read=encode_read_mode(mode)).SerializeToString()
-
-
-def decode_list_closed_periods(body: bytes) -> list[Closing]:
-    closings = [to_value(Closing, one) for one in parse(ledger_pb2.ListClosedPeriodsResponse, body).periods]
-    if not all(is_day(closing.last_day) for closing in closings):
-        raise ProtocolError("a closed period has no valid day")
-    return closings
-
-
-def encode_list_currencies(mode: ReadMode) -> bytes:
-    return ledger_pb2.ListCurrenciesRequest(read=encode_read_mode(mode)).SerializeToString()
-
-
-def decode_list_currencies(body: bytes) -> tuple[tuple[Currency, ...], LogIndex, int]:
-    response = parse(ledger_pb2.ListCurrenciesResponse, body)
-    return tuple([to_value(Currency, one) for one in response.currencies]), LogIndex(response.index), response.age_ms
-
-
-def encode_sum_balances(
-    prefix: str, labels: str, system: bool, mode: ReadMode, at_index: int = 0, at_ns: int = 0
-) -> bytes:
-    return ledger_pb2.SumBalancesRequest(
-        prefix=prefix,
-        labels=unpack_labels(labels),
-        system=system,
-        read=encode_read_mode(mode),
-        at_index=at_index,
-        at_ns=at_ns,
-    ).SerializeToString(deterministic=True)
-
-
-def decode_sum_balances(body: bytes) -> SumsFound:
-    response = parse(ledger_pb2.SumBalancesResponse, body)
-    try:
-        return SumsFound(tuple(map(_sum, response.sums)), LogIndex(response.index), response.provisional)
-    except ValueError:
-        raise ProtocolError("a sum that is not a number") from None
-
-
-def _sum(one: ledger_pb2.BalanceSum) -> BalanceSum:
-    currency, positive = to_value(Currency, one.currency), int(one.positive) if one.positive else None
-    return BalanceSum(currency, int(one.balance), one.accounts, int(one.held or 0), int(one.incoming or 0), positive)
-
-
-def encode_get_account(account: str, mode: ReadMode) -> bytes:
-    return ledger_pb2.GetAccountRequest(
-        account=bank_pb2.AccountId(id=account), read=encode_read_mode(mode)
-    ).SerializeToString()
-
-
-def decode_get_account(body: bytes) -> tuple[AccountRecord, LogIndex, int]:
-    response = parse(ledger_pb2.GetAccountResponse, body)
-    if not response.HasField("account"):
-        raise ProtocolError("an answer without an account")
-    return decode_account(response.account), LogIndex(response.index), response.age_ms
-
-
-def encode_list_accounts(
-    after: str,
-    limit: int,
-    system: bool,
-    mode: ReadMode,
-    at_index: int = 0,
-    prefix: str = "",
-    labels: str = "",
-    at_ns: int = 0,
-) -> bytes:
-    return ledger_pb2.ListAccountsRequest(
-        after=after,
-        limit=limit,
-        system=system,
-        read=encode_read_mode(mode),
-        at_index=at_index,
-        prefix=prefix,
-        labels=unpack_labels(labels),
-        at_ns=at_ns,
-    ).SerializeToString(deterministic=True)
-
-
-def decode_list_accounts(body: bytes) -> tuple[AccountsPage, LogIndex, int]:
-    response = parse(ledger_pb2.ListAccountsResponse, body)
-    records = tuple(map(decode_account, response.accounts))
-    page = AccountsPage(records, response.more, response.next_after, response.holds_index, None, response.provisional)
-    return page, LogIndex(response.index), response.age_ms
-
-
-def encode_list_transfers(query: ListTransfers, page_token: str, mode: ReadMode) -> bytes:
+def encode_list_transfers(query: ListTransfers, mode: ReadMode, page_token: str = "") -> bytes:
     page_token, suffix = split_suffix(page_token)
-    return ledger_pb2.ListTransfersRequest(
-        account=None if query.account is None else bank_pb2.AccountId(id=query.account),
-        since_ns=query.since_ns,
-        until_ns=query.until_ns,
-        until_index=query.until_index,
-        statuses=[bank_pb2.TransferStatus.Name(status) for status in query.statuses],
-        text=query.text,
-        kinds=query.kinds,
-        reference=query.reference,
-        value_date_min=query.value_date_min,
-        value_date_max=query.value_date_max,
-        caller=query.caller,
-        newest_first=query.newest_first,
-        limit=query.limit,
-        page_token=page_token,
-        page_token_suffix=suffix,
-        with_suffix=True,
-        read=encode_read_mode(mode),
-    ).SerializeToString()
+    return encode_read(query, mode, page_token=page_token, page_token_suffix=suffix, with_suffix=True)
 
 
 def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, int]:
@@ -419,20 +219,10 @@ def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, in
     return page, response.next_page_token, LogIndex(response.index), response.age_ms
 
 
-def encode_list_changes(
-    after: str, account: str | None, limit: int, wait_ms: int, mode: ReadMode, kinds: Iterable[str] = ()
-) -> bytes:
+def encode_list_changes(query: ListChanges, mode: ReadMode, after: str = "", wait_ms: int = 0) -> bytes:
+    """`after` is the position as a text. It takes the place of that in the query."""
     after, suffix = split_suffix(after)
-    return ledger_pb2.ListChangesRequest(
-        account=None if account is None else bank_pb2.AccountId(id=account),
-        after=after,
-        after_suffix=suffix,
-        with_suffix=True,
-        limit=limit,
-        wait_ms=wait_ms,
-        kinds=kinds,
-        read=encode_read_mode(mode),
-    ).SerializeToString()
+    return encode_read(query, mode, after=after, after_suffix=suffix, with_suffix=True, wait_ms=wait_ms)
 
 
 def decode_list_changes(body: bytes) -> tuple[list[ReadChange], str, bool, LogIndex, int]:
@@ -449,24 +239,3 @@ def _change(change: ledger_pb2.Change) -> ReadChange:
         raise ProtocolError("a change of an unknown kind: this program is older than the node")
     transfer = change.transfer
     return change.position, decode_row(transfer), transfer.balance if transfer.HasField("balance") else None
-
-
-# What operators ask
-
-
-def encode_node_status() -> bytes:
-    return cluster_pb2.GetNodeStatusRequest().SerializeToString()
-
-
-def encode_members() -> bytes:
-    return cluster_pb2.GetMembersRequest().SerializeToString()
-
-
-def encode_digest(index: LogIndex = LogIndex(0)) -> bytes:
-    """0 asks for the digest at the node's applied index."""
-    return cluster_pb2.GetDigestRequest(index=index).SerializeToString()
-
-
-def encode_transfer_leadership(target: NodeId | None = None) -> bytes:
-    """None leaves the choice to the leader."""
-    return cluster_pb2.TransferLeadershipRequest(target=target or "").SerializeToString()

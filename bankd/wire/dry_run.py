@@ -64,9 +64,10 @@ from bankd.types import (
     TimeNs,
     TxId,
 )
+from bankd.wire.by_name import to_value
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES
 from bankd.wire.methods import Method
-from bankd.wire.protobuf import known, parse, to_value
+from bankd.wire.protobuf import known, parse
 from bankd.wire.transactions import currency_message
 
 METHODS: Final[Mapping[type[Write], Method]] = {
@@ -116,14 +117,17 @@ def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Wri
     return DryRun(commands, LogIndex(request.at_index), _decode_carried(request.carried), Names.of_keys(request.keep))
 
 
-def encode_dry_run(query: DryRun, done: DryRunDone, write_answer: Callable[[Outcome], bytes]) -> bytes | Refusal:
+def encode_dry_run(
+    query: DryRun, done: DryRunDone, write_answer: Callable[[Method, Outcome], bytes]
+) -> bytes | Refusal:
     """Return the answer, or a refusal if it would not fit into a frame: a short key may keep a long value."""
     response = pb.Response(index=done.index, denied=query.is_denied, carried=dict(_carried_values(done.kept)))
     for command, outcome in zip(query.commands, done.outcomes, strict=True):
         if isinstance(outcome, RequestConflict):
             response.answers.add(differs=outcome.differs)
         else:
-            setattr(response.answers.add(), METHODS[type(command)].name.lower(), write_answer(outcome))
+            method = METHODS[type(command)]
+            setattr(response.answers.add(), method.name.lower(), write_answer(method, outcome))
     body = response.SerializeToString()
     return body if len(body) <= _ANSWER_BYTES_MAX else _ANSWER_TOO_LARGE
 

@@ -19,9 +19,10 @@ from bankd.core.versions import (
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
+from bankd.wire.by_name import to_message, to_value
 from bankd.wire.frames import HELLO_BYTES_MAX, Frame, FrameKind, encode_frame
 from bankd.wire.methods import Method
-from bankd.wire.protobuf import known, parse, to_message, to_value
+from bankd.wire.protobuf import known, parse
 from bankd.wire.refusal_codec import decode_refusal
 
 MAGIC: Final = 0x4B4E4142  # "BANK"
@@ -97,7 +98,6 @@ def encode_hello(hello: Hello) -> bytes:
         hello,
         magic=MAGIC,
         incarnation=hello.directory_id,
-        endpoints=[to_message(pb.Endpoint, one) for one in hello.endpoints],
         cluster_version_max=_unless_first(hello.cluster_version_max),
         cluster_version=_unless_first(hello.cluster_version),
     ).SerializeToString()
@@ -125,7 +125,6 @@ def decode_hello(frame: Frame) -> Hello:
         message,
         role=known(_ROLES, message.role, "role"),
         directory_id=DirectoryId(message.incarnation),
-        endpoints=tuple(to_value(Endpoint, one) for one in message.endpoints),
         nonces=tuple(message.nonces[:NONCES_MAX]),
         cluster_version_max=message.cluster_version_max or CLUSTER_VERSION_FIRST,
         cluster_version=message.cluster_version or CLUSTER_VERSION_FIRST,

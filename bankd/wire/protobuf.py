@@ -7,12 +7,10 @@ freshly mapped memory: 2.4 ms for a message of one MiB, which `b"".join` puts to
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Final, Protocol, Self, TypeVar
 
-import attrs
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError
 
-from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.errors import ProtocolError
 
 
@@ -24,9 +22,10 @@ class Parsable(Protocol):
 
 
 M = TypeVar("M", bound=Parsable)
-T = TypeVar("T", bound=Message)
 K = TypeVar("K")
 V = TypeVar("V")
+
+ADDRESS_BYTES_MAX: Final = 259  # a host name of 253, a colon, a port
 
 _ONE_BYTE: Final = tuple(bytes((number,)) for number in range(0x80))
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9._%:\[\]-]+:[0-9]{1,5}")  # every character that bankd/address.py allows
@@ -38,24 +37,6 @@ def parse(message_class: type[M], body: bytes) -> M:
         return message_class.FromString(body)
     except DecodeError:
         raise ProtocolError(f"{len(body)} bytes that are not a valid {message_class.__name__}") from None
-
-
-def to_message(message_class: type[T], value: object, **others: Any) -> T:
-    """Make a message from the attributes of `value` that are called like its fields.
-
-    `others`: the fields for which that is not so.
-    """
-    names = message_class.DESCRIPTOR.fields_by_name.keys() - others.keys()
-    return message_class(**{name: getattr(value, name) for name in names}, **others)
-
-
-def to_value(value_class: type[V], message: Message, **others: Any) -> V:
-    """Make a value from the fields of a message that are called like its attributes.
-
-    `others`: the attributes for which that is not so.
-    """
-    names = [field.name for field in attrs.fields(value_class) if field.name not in others]  # type: ignore[arg-type]
-    return value_class(**{name: getattr(message, name) for name in names}, **others)
 
 
 def known(table: Mapping[K, V], number: K, what: str) -> V:

@@ -1,6 +1,8 @@
 """Encode and decode the messages for what the ledger has recorded: rows of the history, holds and accounts."""
 
 from collections.abc import Mapping
+from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 from bankd.core.columns import NO_VALUES, STORED, Values
@@ -21,6 +23,7 @@ from bankd.types import (
     TransferStatus,
     TxId,
 )
+from bankd.wire.by_name import Conversion
 from bankd.wire.protobuf import known
 from bankd.wire.transactions import decode_reason, decode_use, message_fields, packed_values, use_message
 
@@ -204,3 +207,13 @@ def decode_hold(hold: ledger_pb2.Hold) -> HoldRecord:
         currency=decode_currency(hold),
         caller=hold.caller,
     )
+
+
+# These messages are inside others, and are not converted by name.
+RECORDS: Final[Mapping[type, Conversion]] = {
+    bank_pb2.AccountId: Conversion(lambda account: bank_pb2.AccountId(id=account), attrgetter("id")),
+    bank_pb2.ClientTxId: Conversion(lambda tx_id: bank_pb2.ClientTxId(id=tx_id), attrgetter("id")),
+    ledger_pb2.Account: Conversion(account_message, decode_account),
+    ledger_pb2.Transfer: Conversion(partial(row_message, balance=None), decode_row),
+    ledger_pb2.Hold: Conversion(hold_message, decode_hold),
+}

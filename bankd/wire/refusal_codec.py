@@ -9,7 +9,8 @@ from typing import Final
 from bankd import errors
 from bankd.errors import BankError, Code, Refusal
 from bankd.pb import wire_pb2 as pb
-from bankd.wire.protobuf import parse, to_message, to_value
+from bankd.wire.by_name import to_message, to_value
+from bankd.wire.protobuf import parse
 
 # A reason says more than a code, so it is looked up first: OUTCOME_UNKNOWN, above all, under whatever
 # code it comes, must never look like something that certainly did not happen.

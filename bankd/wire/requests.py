@@ -11,15 +11,15 @@ programs could read differently.
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 import attrs
 
 from bankd.core.columns import OPTIONAL, REQUIRED
-from bankd.core.gossip.messages import ADDRESS_BYTES_MAX
 from bankd.core.ledger import excerpt
 from bankd.core.ledger.commands import Command, Unreadable
 from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
+from bankd.core.ledger.queries import PAGE_RECORDS_DEFAULT, GetBalance
 from bankd.core.ledger.validation import (
     validate_create_account,
     validate_row_count,
@@ -32,29 +32,35 @@ from bankd.core.versions import (
     Versions,
 )
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.pb import cluster_pb2, dry_run_pb2, entry_pb2
+from bankd.pb import bank_pb2, cluster_pb2, dry_run_pb2, entry_pb2
 from bankd.status import Newcomer
 from bankd.types import (
     BATCH_LEGS_MAX,
     BATCH_TRANSFERS_MAX,
     DRY_RUN_KEYS_MAX,
     LABELS_MAX,
-    LINEARIZABLE,
-    AtLeast,
-    Bounded,
-    Linearizable,
-    LogIndex,
+    AccountId,
     NodeId,
-    Term,
     frozen,
 )
 from bankd.wire import commands
+from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import decode_dry_run
 from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.methods import Method
-from bankd.wire.protobuf import Parsable, is_address, parse
-from bankd.wire.reads import READERS, Read, decode_read_mode
+from bankd.wire.methods import Feature, Method
+from bankd.wire.operator_calls import (
+    ChangeMembers,
+    GetDigest,
+    GetMembers,
+    GetNodeStatus,
+    ReadSnapshot,
+    TransferLeadership,
+    TriggerSnapshot,
+    UpgradeCluster,
+)
+from bankd.wire.protobuf import ADDRESS_BYTES_MAX, is_address, parse
+from bankd.wire.reads import Read, check_account, decode_read_mode, needed_mode
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
 from bankd.wire.transactions import count_legs, decode_transactions
 
@@ -75,54 +81,6 @@ class Write:
     method: Method
     command: Command
     raw: bytes
-
-
-@attrs.frozen
-class GetNodeStatus:
-    pass
-
-
-@attrs.frozen
-class GetMembers:
-    pass
-
-
-@attrs.frozen
-class GetDigest:
-    index: LogIndex  # 0: the applied index
-
-
-@attrs.frozen
-class TransferLeadership:
-    target: NodeId | None  # None: the most up-to-date voter
-
-
-@attrs.frozen
-class ChangeMembers:
-    """What is known of the newcomers is what the operator said: the mesh may know more."""
-
-    add: tuple[Newcomer, ...]
-    remove: frozenset[NodeId]
-    is_dry: bool
-
-
-@attrs.frozen
-class UpgradeCluster:
-    pass
-
-
-@attrs.frozen
-class TriggerSnapshot:
-    at_least: LogIndex  # 0: the applied index
-
-
-@attrs.frozen
-class ReadSnapshot:
-    """`offset` is any number: the node that has the file checks whether it reaches so far."""
-
-    index: LogIndex  # 0: the newest one that is sound, whatever the term
-    term: Term
-    offset: int
 
 
 Request = (
@@ -149,15 +107,14 @@ def decode_request(
     """
     if len(body) > REQUEST_BYTES_MAX:
         return too_large(len(body))
+    rpc = RPCS.get(method)
+    if rpc is None or (versions.newest < TRANSACTIONS_SINCE and rpc.feature is Feature.TRANSACTIONS):
+        return Refusal(Code.UNIMPLEMENTED, "METHOD_UNKNOWN", f"this node knows no method {method}")
+    if len(body) > UNKNOWN_BYTES_MAX and not rpc.has_rows:
+        return _too_much_unknown()
     try:
-        if (read_write := _WRITE_READERS.get(method)) is not None:
-            write = read_write(versions, body)
-            return _with_origin(write, body, origin, versions) if origin and isinstance(write, Write) else write
-        if (read := _READERS.get(method)) is not None:
-            return read(body) if len(body) <= UNKNOWN_BYTES_MAX else _too_much_unknown()
-        if method == Method.DRY_RUN and versions.newest >= TRANSACTIONS_SINCE:
-            return _dry_run(versions, body)
-        return _method_unknown(method)
+        request = _DECODERS[method](versions, body)
+        return _with_origin(request, body, origin, versions) if origin and isinstance(request, Write) else request
     except ProtocolError as error:
         return Refusal(Code.INVALID_ARGUMENT, "REQUEST_MALFORMED", str(error))
 
@@ -169,19 +126,35 @@ def _with_origin(write: Write, body: bytes, origin: bytes, versions: Versions) -
     return Write(write.method, command, wrap_command(write.method, body, origin))
 
 
-def _method_unknown(method: int) -> Refusal:
-    return Refusal(Code.UNIMPLEMENTED, "METHOD_UNKNOWN", f"this node knows no method {method}")
-
-
 def too_large(size_bytes: int) -> Refusal:
     """For a request beyond REQUEST_BYTES_MAX."""
     message = f"a request has at most {REQUEST_BYTES_MAX} bytes, this one {size_bytes}"
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
-def _create_account(versions: Versions, body: bytes) -> Write | Refusal:
-    if len(body) > UNKNOWN_BYTES_MAX:
-        return _too_much_unknown()
+def _decode_by_name(rpc: Rpc, _versions: Versions, body: bytes) -> Request | Refusal:
+    message = parse(rpc.requests.message_class, body)
+    request = rpc.requests.to_value(message)
+    if getattr(request, "limit", None) == 0:
+        request = attrs.evolve(request, limit=PAGE_RECORDS_DEFAULT)
+    if (refusal := rpc.validate(request)) is not None:
+        return refusal
+    if "read" not in rpc.requests.other_fields:  # only reads of the ledger have a mode
+        return cast("Request", request)
+    if rpc.complete is not None:
+        return rpc.complete(request, message)
+    mode = decode_read_mode(message.read)
+    return Read(request, needed_mode(mode, getattr(request, "at_index", 0), rpc.is_slow(request)))
+
+
+def decode_get_balance(_versions: Versions, body: bytes) -> Read | Refusal:
+    """Decode the most frequent read by hand, which saves a third of the time."""
+    request = parse(bank_pb2.GetBalanceRequest, body)
+    account = AccountId(request.account.id)
+    return check_account("account", account) or Read(GetBalance(account), decode_read_mode(request.read))
+
+
+def decode_create_account(versions: Versions, body: bytes) -> Write | Refusal:
     raw = wrap_command(Method.CREATE_ACCOUNT, body)
     request = parse_wrapped(raw, versions.now).create_account
     parts = (request, request.account, request.request_id)
@@ -191,9 +164,7 @@ def _create_account(versions: Versions, body: bytes) -> Write | Refusal:
     return refusal or Write(Method.CREATE_ACCOUNT, command, raw)
 
 
-def _transfer(versions: Versions, body: bytes) -> Write | Refusal:
-    if len(body) > UNKNOWN_BYTES_MAX:
-        return _too_much_unknown()
+def decode_transfer(versions: Versions, body: bytes) -> Write | Refusal:
     raw = wrap_command(Method.TRANSFER, body)
     request = parse_wrapped(raw, versions.now).transfer
     parts = (request, commands.source_of(request), request.to, request.client_tx_id)
@@ -203,7 +174,7 @@ def _transfer(versions: Versions, body: bytes) -> Write | Refusal:
     return refusal or Write(Method.TRANSFER, command, raw)
 
 
-def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
+def decode_submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
     if _has_more_controls(body, _CONTROLS_MAX):
         return _too_many_controls(BATCH_TRANSFERS_MAX, "transfers")
     raw = wrap_command(Method.SUBMIT_TRANSFERS, body)
@@ -225,9 +196,7 @@ def _submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
     return refusal or Write(Method.SUBMIT_TRANSFERS, command, raw)
 
 
-def _submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
-    if versions.newest < TRANSACTIONS_SINCE:
-        return _method_unknown(Method.SUBMIT_TRANSACTIONS)
+def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
     if _has_more_controls(body, _LEG_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     raw = wrap_command(Method.SUBMIT_TRANSACTIONS, body)
@@ -246,10 +215,11 @@ def _submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
     return validate_transactions(command) or Write(Method.SUBMIT_TRANSACTIONS, command, raw)
 
 
-def _dry_run(versions: Versions, body: bytes) -> Read | Refusal:
+def decode_dry_run_request(versions: Versions, body: bytes) -> Read | Refusal:
     def read_call(method: Method, call: bytes) -> excerpt.Write | Refusal:
-        if isinstance(write := _WRITE_READERS[method](versions, call), Refusal):
+        if isinstance(write := decode_request(method, call, versions), Refusal):
             return write
+        assert isinstance(write, Write), f"{method.name} is no write"
         assert not isinstance(write.command, Unreadable), "a write that is not refused has a command"
         return write.command
 
@@ -257,9 +227,7 @@ def _dry_run(versions: Versions, body: bytes) -> Read | Refusal:
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     request = parse(dry_run_pb2.Request, body)
     query, mode = decode_dry_run(request, read_call), decode_read_mode(request.read)
-    if request.at_index and not isinstance(mode, Linearizable):  # as for a list of accounts
-        mode = AtLeast(LogIndex(request.at_index))
-    return query if isinstance(query, Refusal) else Read(query, LINEARIZABLE if isinstance(mode, Bounded) else mode)
+    return query if isinstance(query, Refusal) else Read(query, needed_mode(mode, request.at_index, is_slow=True))
 
 
 def _has_more_controls(body: bytes, controls_max: int) -> bool:
@@ -278,21 +246,7 @@ def _too_much_unknown() -> Refusal:
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
-def _without_fields(request_class: type[Parsable], request: Request, body: bytes) -> Request:
-    parse(request_class, body)
-    return request
-
-
-def _get_digest(body: bytes) -> GetDigest:
-    return GetDigest(LogIndex(parse(cluster_pb2.GetDigestRequest, body).index))
-
-
-def _transfer_leadership(body: bytes) -> TransferLeadership:
-    target = parse(cluster_pb2.TransferLeadershipRequest, body).target
-    return TransferLeadership(NodeId(target) if target else None)
-
-
-def _change_members(body: bytes) -> ChangeMembers | Refusal:
+def decode_change_members(_versions: Versions, body: bytes) -> ChangeMembers | Refusal:
     request = parse(cluster_pb2.ChangeMembersRequest, body)
     add = tuple(Newcomer(NodeId(one.node_id), one.address, one.learner) for one in request.add)
     remove = frozenset(map(NodeId, request.remove))
@@ -308,29 +262,6 @@ def _change_members(body: bytes) -> ChangeMembers | Refusal:
     return ChangeMembers(add, remove, request.dry_run)
 
 
-def _trigger_snapshot(body: bytes) -> TriggerSnapshot:
-    return TriggerSnapshot(LogIndex(parse(cluster_pb2.TriggerSnapshotRequest, body).at_least))
-
-
-def _read_snapshot(body: bytes) -> ReadSnapshot:
-    request = parse(cluster_pb2.ReadSnapshotRequest, body)
-    return ReadSnapshot(LogIndex(request.index), Term(request.term), request.offset)
-
-
-_WRITE_READERS: Final[Mapping[int, Callable[[Versions, bytes], Write | Refusal]]] = {
-    Method.CREATE_ACCOUNT: _create_account,
-    Method.TRANSFER: _transfer,
-    Method.SUBMIT_TRANSFERS: _submit_transfers,
-    Method.SUBMIT_TRANSACTIONS: _submit_transactions,
-}
-_READERS: Final[Mapping[int, Callable[[bytes], Request | Refusal]]] = {
-    **READERS,
-    Method.GET_NODE_STATUS: partial(_without_fields, cluster_pb2.GetNodeStatusRequest, GetNodeStatus()),
-    Method.GET_MEMBERS: partial(_without_fields, cluster_pb2.GetMembersRequest, GetMembers()),
-    Method.GET_DIGEST: _get_digest,
-    Method.TRANSFER_LEADERSHIP: _transfer_leadership,
-    Method.CHANGE_MEMBERS: _change_members,
-    Method.UPGRADE_CLUSTER: partial(_without_fields, cluster_pb2.UpgradeClusterRequest, UpgradeCluster()),
-    Method.TRIGGER_SNAPSHOT: _trigger_snapshot,
-    Method.READ_SNAPSHOT: _read_snapshot,
+_DECODERS: Final[Mapping[int, Callable[[Versions, bytes], Request | Refusal]]] = {
+    method: load_function(rpc.decode) if rpc.decode else partial(_decode_by_name, rpc) for method, rpc in RPCS.items()
 }

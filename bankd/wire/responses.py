@@ -5,9 +5,12 @@ one recorded before (K3), or asks for what is not there, is a refusal. The messa
 fixed words: clients of the published API compare them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from itertools import repeat
-from typing import Final, assert_never, cast
+from typing import Any, Final, cast, get_args
+
+from google.protobuf.message import Message
 
 from bankd.core.ledger.commands import (
     AccountCreated,
@@ -19,12 +22,10 @@ from bankd.core.ledger.commands import (
     RowDetail,
     SubmitTransfers,
     TransactionsDone,
-    TransferRecord,
     TransfersDone,
     available,
 )
 from bankd.core.ledger.queries import (
-    AccountFound,
     AccountsPage,
     Answer,
     BalanceFound,
@@ -32,20 +33,12 @@ from bankd.core.ledger.queries import (
     Change,
     ChangePosition,
     ChangesPage,
-    ClosingsFound,
-    CurrenciesFound,
     DryRun,
     DryRunDone,
-    GetAccount,
-    GetBalance,
     GetHold,
     GetTransaction,
     GetTransfer,
-    HoldFound,
-    HoldsPage,
     ListAccounts,
-    ListChanges,
-    ListHolds,
     ListTransfers,
     Mark,
     Moment,
@@ -81,23 +74,15 @@ from bankd.types import (
     Reason,
     TransferStatus,
 )
+from bankd.wire.by_name import to_message
+from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
-from bankd.wire.protobuf import to_message
 from bankd.wire.reads import Read
-from bankd.wire.records import account_message, bare_account_message, hold_message, outcome_fields, row_message
+from bankd.wire.records import account_message, bare_account_message, outcome_fields, row_message
 from bankd.wire.requests import Request, Write
 from bankd.wire.snapshots.block_reads import encode_blocks_found
-from bankd.wire.snapshots.calls import encode_snapshot_part, encode_snapshot_taken
-from bankd.wire.status_codec import (
-    encode_cluster_version,
-    encode_digest_report,
-    encode_leadership_moved,
-    encode_membership_report,
-    encode_mesh_status,
-    encode_node_status,
-)
 from bankd.wire.transactions import currency_message, encode_transactions_done, use_message
 
 ACCOUNT_CREATED: Final = "Account created"
@@ -122,6 +107,8 @@ OfNode = (
     | SnapshotPart
 )
 Result = Outcome | Answer | OfNode
+Refused = NotFound | OtherHistory | RequestConflict | Malformed  # results that a client gets as errors
+_REFUSED: Final = frozenset(get_args(Refused))
 
 
 def encode_response(
@@ -131,77 +118,35 @@ def encode_response(
 
     `index` and `age_ms` are those of the state that a read was answered from; a write carries its own.
     """
-    match result:
-        case TransfersDone():
-            return _transfer(request, result) if method == Method.TRANSFER else _batch(result)
-        case BalanceFound():
-            return encode_balance(result, index, age_ms)
-        case TransactionsDone():
-            return encode_transactions_done(result)
-        case TransactionFound(rows=rows):
-            messages = [row_message(row, None, reversed=row.reversed) for row in rows]
-            return ledger_pb2.GetTransactionResponse(rows=messages, index=index, age_ms=age_ms).SerializeToString()
-        case HoldFound():
-            hold, messages = hold_message(result.record), [row_message(row, None) for row in result.rows]
-            return ledger_pb2.GetHoldResponse(hold=hold, rows=messages, index=index, age_ms=age_ms).SerializeToString()
-        case HoldsPage():
-            return ledger_pb2.ListHoldsResponse(
-                holds=map(hold_message, result.records), next_after=result.next_after, index=index, age_ms=age_ms
-            ).SerializeToString()
-        case CurrenciesFound():
-            currencies = map(currency_message, result.currencies)
-            return ledger_pb2.ListCurrenciesResponse(
-                currencies=currencies, index=index, age_ms=age_ms
-            ).SerializeToString()
-        case ClosingsFound():
-            periods = [to_message(ledger_pb2.ClosedPeriod, closing) for closing in result.closings]
-            return ledger_pb2.ListClosedPeriodsResponse(periods=periods, index=index, age_ms=age_ms).SerializeToString()
-        case SumsFound():
-            # Entries were applied while the sum was made, so its own index counts. A time may have lowered that one.
-            return _not_applied(request, index if _moment(request).time_ns else result.index) or _sums(request, result)
-        case DryRunDone():
-            return _dry_run(request, result)
-        case AccountCreated():
-            return _account_created(result)
-        case TransferFound(record=transfer):
-            return _transfer_status(transfer, index, age_ms)
-        case AccountFound(record=account):
-            response = ledger_pb2.GetAccountResponse(account=account_message(account), index=index, age_ms=age_ms)
-            return response.SerializeToString()
-        case AccountsPage():
-            return _not_applied(request, index) or _accounts_page(request, result, index, age_ms)
-        case TransfersPage():
-            return _transfers_page(request, result, index, age_ms)
-        case ChangesPage():
-            return _changes_page(request, result, index, age_ms)
-        case BlocksFound():
-            return encode_blocks_found(result)
-        case NodeStatus():
-            return encode_node_status(result)
-        case MeshStatus():
-            return encode_mesh_status(result)
-        case DigestReport():
-            return encode_digest_report(result)
-        case LeadershipMoved():
-            return encode_leadership_moved(result)
-        case MembershipReport():
-            return encode_membership_report(result)
-        case ClusterVersion():
-            return encode_cluster_version(result)
-        case SnapshotTaken():
-            return encode_snapshot_taken(result)
-        case SnapshotPart():
-            return encode_snapshot_part(result)
-        case NotFound():
-            return _not_found(request, index)
-        case OtherHistory():
-            return _other_history(method, index)
-        case RequestConflict(differs=differs):
-            return _id_conflict(request, differs)
-        case Malformed():
-            return _malformed()
-        case _:
-            assert_never(result)
+    if type(result) in _REFUSED:  # faster than `isinstance`
+        return _refusal(request, cast("Refused", result), index)
+    return _ENCODERS[method](request, result, index, age_ms)
+
+
+def _encode_by_name(rpc: Rpc, request: Request, result: Result, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    state = {"index": index, "age_ms": age_ms}
+    response: Message = rpc.answers.to_message(result, **{name: state[name] for name in rpc.answers.other_fields})
+    return _not_applied(request, index) or response.SerializeToString()
+
+
+# The functions that rows of the table name all take the request, the result, and the index and the age of the state.
+
+
+def encode_balance_found(_request: Request, found: BalanceFound, index: int, age_ms: int) -> bytes:
+    return encode_balance(found, index, age_ms)
+
+
+def encode_transactions(_request: Request, done: TransactionsDone, *_state: int) -> bytes:
+    return encode_transactions_done(done)
+
+
+def encode_blocks(_request: Request, found: BlocksFound, *_state: int) -> bytes:
+    return encode_blocks_found(found)
+
+
+def encode_transaction(_request: Request, found: TransactionFound, index: int, age_ms: int) -> bytes:
+    rows = [row_message(row, None, reversed=row.reversed) for row in found.rows]
+    return ledger_pb2.GetTransactionResponse(rows=rows, index=index, age_ms=age_ms).SerializeToString()
 
 
 def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
@@ -220,9 +165,9 @@ def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
     return response.SerializeToString()
 
 
-def _dry_run(request: Request, done: DryRunDone) -> bytes | Refusal:
-    def write_answer(outcome: Outcome) -> bytes:
-        answer = encode_response(Method.DRY_RUN, request, outcome)
+def encode_dry_run_done(request: Request, done: DryRunDone, *_state: int) -> bytes | Refusal:
+    def write_answer(method: Method, outcome: Outcome) -> bytes:
+        answer = encode_response(method, request, outcome)
         assert isinstance(answer, bytes), f"a valid command was answered with {answer}"
         return answer
 
@@ -231,24 +176,14 @@ def _dry_run(request: Request, done: DryRunDone) -> bytes | Refusal:
     return encode_dry_run(request.query, done, write_answer)
 
 
-def _sums(request: Request, found: SumsFound) -> bytes:
-    sums = [
-        ledger_pb2.BalanceSum(
-            currency=currency_message(one.currency),
-            balance=str(one.balance),
-            accounts=one.accounts,
-            held=str(one.held or ""),
-            incoming=str(one.incoming or ""),
-            positive="" if one.positive is None else str(one.positive),
-        )
-        for one in found.sums
-    ]
-    return ledger_pb2.SumBalancesResponse(
-        sums=sums, index=found.index, provisional=found.provisional, at_ns=_moment(request).time_ns
-    ).SerializeToString()
+def encode_sums(request: Request, found: SumsFound, index: LogIndex, _age_ms: int) -> bytes | Refusal:
+    at_ns = _moment(request).time_ns
+    # Entries were applied while the sum was made, so its own index counts. A time may have lowered that one.
+    refusal = _not_applied(request, index if at_ns else found.index)
+    return refusal or to_message(ledger_pb2.SumBalancesResponse, found, at_ns=at_ns).SerializeToString()
 
 
-def _account_created(created: AccountCreated) -> bytes:
+def encode_account_created(_request: Request, created: AccountCreated, *_state: int) -> bytes:
     refused = LIMIT_EXCEEDED if created.limit_exceeded else ACCOUNT_EXISTS
     return bank_pb2.CreateAccountResponse(
         success=created.success,
@@ -259,7 +194,7 @@ def _account_created(created: AccountCreated) -> bytes:
     ).SerializeToString()
 
 
-def _transfer(request: Request, done: TransfersDone) -> bytes | Refusal:
+def encode_transfer(request: Request, done: TransfersDone, *_state: int) -> bytes | Refusal:
     """One row, in the published shape."""
     outcome, detail = done.outcomes[0], done.details.get(0)
     if outcome == ROW_ID_CONFLICT:
@@ -296,7 +231,7 @@ def _message(reason: Reason) -> str:
     return TRANSFER_MESSAGES.get(reason) or reason.name.replace("_", " ").capitalize()
 
 
-def _batch(done: TransfersDone) -> bytes:
+def encode_transfers(_request: Request, done: TransfersDone, _index: int, _age_ms: int) -> bytes:
     response = ledger_pb2.SubmitTransfersResponse()  # with keywords it takes twice as long
     response.index, response.time_ns, response.outcomes = done.index, done.time_ns, done.outcomes
     if done.details:
@@ -320,7 +255,8 @@ def _detail(row: int, detail: RowDetail) -> ledger_pb2.TransferDetail:
     )
 
 
-def _transfer_status(record: TransferRecord, index: LogIndex, age_ms: int) -> bytes | Refusal:
+def encode_transfer_status(_request: Request, found: TransferFound, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    record = found.record
     if record.kind not in PAYMENT_KINDS:  # OK would mean that it was paid, and NOT_FOUND that it is not committed
         message = f"{record.tx_id!r} is recorded, but as a row of the kind '{record.kind}' (ask GetTransaction)"
         metadata = {"client_tx_id": record.tx_id, "kind": record.kind.value}
@@ -347,13 +283,15 @@ def _moment(request: Request) -> Moment:
 
 def _not_applied(request: Request, index: LogIndex) -> Refusal | None:
     """Refuse a question for the balances after a log index that does not exist yet."""
-    if (at_index := _moment(request).index) <= index:
+    if (at_index := getattr(request.query, "at_index", 0) if isinstance(request, Read) else 0) <= index:
         return None
     message = f"the log has reached index {index}, and the accounts after index {at_index} were asked for"
     return Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(index)})
 
 
-def _accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms: int) -> bytes:
+def encode_accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    if (refusal := _not_applied(request, index)) is not None:
+        return refusal
     moment = _moment(request)
     return ledger_pb2.ListAccountsResponse(
         accounts=map(account_message if page.index is None else bare_account_message, page.records),
@@ -367,7 +305,7 @@ def _accounts_page(request: Request, page: AccountsPage, index: LogIndex, age_ms
     ).SerializeToString()
 
 
-def _transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_ms: int) -> bytes:
+def encode_transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_ms: int) -> bytes:
     query = request.query if isinstance(request, Read) else None
     assert isinstance(query, ListTransfers), f"{request} asks for no history"
     balances = page.balances or repeat(None)
@@ -382,7 +320,7 @@ def _transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_
     ).SerializeToString()
 
 
-def _changes_page(request: Request, page: ChangesPage, index: LogIndex, age_ms: int) -> bytes | Refusal:
+def encode_changes_page(request: Request, page: ChangesPage, index: LogIndex, age_ms: int) -> bytes | Refusal:
     is_latest = isinstance(request, Read) and isinstance(request.mode, Linearizable)
     if is_latest and page.position > ChangePosition(LogIndex(index + 1), 0):
         return _beyond_log(page.position, index)
@@ -409,9 +347,9 @@ def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:
     return Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", message, metadata={"index": str(index)})
 
 
-def _other_history(method: int, index: LogIndex) -> Refusal:
+def _other_history(request: Request, index: LogIndex) -> Refusal:
     whose = "belongs to another bank, or to another cluster that was restored from a backup of this bank"
-    if method == Method.LIST_TRANSFERS:
+    if isinstance(request, Read) and isinstance(request.query, ListTransfers):
         return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {whose}: begin without one")
     message = f"this position {whose}: to continue there would skip changes"
     return Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", message, metadata={"index": str(index)})
@@ -435,6 +373,18 @@ def _change(change: Change, page_mark: Mark | None) -> ledger_pb2.Change:
     return ledger_pb2.Change(position=position, transfer=row_message(record, change.balance))
 
 
+def _refusal(request: Request, result: Refused, index: LogIndex) -> Refusal:
+    match result:
+        case NotFound():
+            return _not_found(request, index)
+        case OtherHistory():
+            return _other_history(request, index)
+        case RequestConflict(differs=differs):
+            return _id_conflict(request, differs)
+        case Malformed():
+            return _malformed()
+
+
 def _not_found(request: Request, index: LogIndex) -> Refusal:
     match request:
         case Read(query=GetTransaction(tx_id=tx_id)):
@@ -449,13 +399,7 @@ def _not_found(request: Request, index: LogIndex) -> Refusal:
         case Read(query=GetTransfer(tx_id=tx_id)):
             message = f"transfer {tx_id!r} is not committed as of index {index}"
             return Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata={"client_tx_id": tx_id})
-        case Read(
-            query=GetBalance(account=account)
-            | GetAccount(account=account)
-            | ListTransfers(account=account)
-            | ListChanges(account=account)
-            | ListHolds(account=account)
-        ):
+        case Read(query=object(account=account)):
             message = f"account {account!r} does not exist as of index {index}"
             return Refusal(Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message, metadata={"account": str(account)})
         case _:
@@ -480,3 +424,8 @@ def _id_conflict(request: Request, differs: tuple[str, ...]) -> Refusal:
 def _malformed() -> Refusal:
     """Nodes refuse such a command before it reaches the log, but a log may still have one (K14)."""
     return Refusal(Code.INVALID_ARGUMENT, "COMMAND_MALFORMED", "the command is malformed; nothing changed")
+
+
+_ENCODERS: Final[Mapping[int, Callable[[Request, Any, LogIndex, int], bytes | Refusal]]] = {
+    method: load_function(rpc.encode) if rpc.encode else partial(_encode_by_name, rpc) for method, rpc in RPCS.items()
+}

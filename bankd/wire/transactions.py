@@ -37,7 +37,8 @@ from bankd.types import (
     TransferStatus,
     TxId,
 )
-from bankd.wire.protobuf import known, parse, to_message, to_value
+from bankd.wire.by_name import to_message, to_value
+from bankd.wire.protobuf import known, parse
 
 ID_CONFLICT: Final = "ID_CONFLICT"
 

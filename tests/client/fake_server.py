@@ -42,9 +42,7 @@ from bankd.types import AccountId, ClusterId, DirectoryId, Linearizable, LogInde
 from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Endpoint, Hello, PeerRole, check_hello, decode_hello, encode_hello
 from bankd.wire.methods import Feature, Method, features_of
-from bankd.wire.reads import Read
-from bankd.wire.refusal_codec import encode_refusal
-from bankd.wire.requests import (
+from bankd.wire.operator_calls import (
     ChangeMembers,
     GetDigest,
     GetMembers,
@@ -53,9 +51,10 @@ from bankd.wire.requests import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
-    Write,
-    decode_request,
 )
+from bankd.wire.reads import Read
+from bankd.wire.refusal_codec import encode_refusal
+from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
 from bankd.wire.snapshots.calls import PART_BYTES_MAX, snapshot_not_found
 from tests.client.snapshots import snapshot_of

@@ -6,7 +6,8 @@ from bankd.errors import BankError, DeadlineExceeded, SnapshotNotFound, Unavaila
 from bankd.status import NodeStatus
 from bankd.types import LINEARIZABLE, LogIndex, TimeNs
 from bankd.wire.methods import Method
-from bankd.wire.requests import ReadSnapshot, TriggerSnapshot, decode_request
+from bankd.wire.operator_calls import ReadSnapshot, TriggerSnapshot
+from bankd.wire.requests import decode_request
 from tests.client.every_client import every_client
 from tests.client.fake_server import (
     CLUSTER_ID,

@@ -12,8 +12,9 @@ from bankd.errors import BankError, OutcomeUnknown
 from bankd.status import MembershipReport, Newcomer
 from bankd.types import DirectoryId, LogIndex, NodeId
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import ChangeMembers
 from bankd.wire.refusal_codec import to_error
-from bankd.wire.requests import ChangeMembers, decode_request
+from bankd.wire.requests import decode_request
 from tests.bankctl.commands.test_cluster import MEMBERS, node
 
 N3 = NodeId("n3")

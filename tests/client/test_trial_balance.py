@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, TrialBalance
-from bankd.client.core import calls
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.embedded import make_node, open_bank_async
 from bankd.embedded.sync import SyncEmbeddedBank
@@ -57,7 +56,7 @@ def totals(found):
 
 @pytest.mark.parametrize("page", [2, 1000])
 def test_a_trial_balance_has_the_accounts_of_then_and_sums_that_are_0(bank, monkeypatch, page):
-    monkeypatch.setattr(calls, "PAGE_ACCOUNTS_MAX", page)
+    monkeypatch.setattr("bankd.client.account_operations.PAGE_RECORDS_MAX", page)
     found = bank.trial_balance(at=at("2036-12-01"))
     assert balances(found.accounts) == {"@opening": -150, "ann": 90, "bob": 60, "yen:ann": 500, "yen:ext": -500}
     assert totals(found) == [("", 0, 150, 3), ("JPY", 0, 500, 2)]

@@ -11,7 +11,7 @@ from bankd.snapshot.jobs import run_blocking
 from bankd.snapshot.manager import SnapshotEvent, SnapshotManager
 from bankd.storage.snapshots.format import file_name
 from bankd.storage.snapshots.store import SnapshotStore
-from bankd.wire.requests import ReadSnapshot
+from bankd.wire.operator_calls import ReadSnapshot
 from tests.client.snapshots import snapshot_of
 from tests.core.ledger.bank import eventful_bank
 from tests.snapshot.hotel import hotel

@@ -8,11 +8,26 @@ and nothing is kept beyond the bound. A failure names the stream's number; `draw
 import re
 import tracemalloc
 from collections import Counter
+from functools import partial
 from itertools import pairwise
 
 import pytest
 
-from bankd.core.ledger.queries import ListTransfers, Position, ReadBlocks
+from bankd.core.ledger.queries import (
+    AccountFound,
+    AccountsPage,
+    GetAccount,
+    GetHold,
+    GetTransfer,
+    HoldFound,
+    HoldsPage,
+    ListAccounts,
+    ListChanges,
+    ListHolds,
+    ListTransfers,
+    Position,
+    ReadBlocks,
+)
 from bankd.core.raft.messages import (
     AppendRequest,
     AppendResponse,
@@ -37,13 +52,23 @@ from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Endpoint, Hello, PeerRole, decode_hello, encode_hello
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import (
+    GetDigest,
+    GetNodeStatus,
+    ReadSnapshot,
+    TransferLeadership,
+    decode_node_status,
+)
 from bankd.wire.page_token import encode_token
 from bankd.wire.peers.raft_codec import decode_message, encode_message
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Write, decode_request
-from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found, encode_read_blocks
-from bankd.wire.snapshots.calls import encode_snapshot_part, encode_snapshot_taken
-from bankd.wire.status_codec import encode_digest_report, encode_leadership_moved, encode_node_status
+from bankd.wire.responses import encode_response
+from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found
+from bankd.wire.snapshots.calls import (
+    decode_snapshot_part,
+    decode_snapshot_taken,
+)
 from bankd.wire.transactions import transactions_request
 from tests.snapshot.shop import shop
 from tests.wire.test_transactions import EVERY_FIELD, OF_HOLDS
@@ -78,24 +103,24 @@ def sound_requests():
             codec.encode_submit_transfers(rows, ["alice"] * 40, ["bob"] * 40, range(1, 41)),
         ],
         Method.GET_BALANCE: [codec.encode_get_balance("alice", LINEARIZABLE)],
-        Method.GET_TRANSFER_STATUS: [codec.encode_get_transfer_status("t1", Bounded(500))],
-        Method.GET_ACCOUNT: [codec.encode_get_account("@opening", AtLeast(INDEX))],
-        Method.LIST_ACCOUNTS: [codec.encode_list_accounts("alice", 10, True, Stale())],
+        Method.GET_TRANSFER_STATUS: [codec.encode_read(GetTransfer("t1"), Bounded(500))],
+        Method.GET_ACCOUNT: [codec.encode_read(GetAccount("@opening"), AtLeast(INDEX))],
+        Method.LIST_ACCOUNTS: [codec.encode_read(ListAccounts("alice", 10, True), Stale())],
         Method.LIST_TRANSFERS: [
-            codec.encode_list_transfers(HISTORY, "", Stale()),
-            codec.encode_list_transfers(HISTORY, encode_token(HISTORY, Position(INDEX, 7, 3)), LINEARIZABLE),
+            codec.encode_list_transfers(HISTORY, Stale()),
+            codec.encode_list_transfers(HISTORY, LINEARIZABLE, encode_token(HISTORY, Position(INDEX, 7, 3))),
         ],
-        Method.LIST_CHANGES: [codec.encode_list_changes("9_3", "alice", 10, 500, Stale())],
+        Method.LIST_CHANGES: [codec.encode_list_changes(ListChanges(None, "alice", 10), Stale(), "9_3", 500)],
         Method.SUBMIT_TRANSACTIONS: [
             transactions_request([one]).SerializeToString() for one in (EVERY_FIELD, OF_HOLDS)
         ],
-        Method.GET_HOLD: [codec.encode_get_hold("h#1", Stale())],
-        Method.LIST_HOLDS: [codec.encode_list_holds("alice", "h#1", 10, AtLeast(INDEX))],
-        Method.GET_NODE_STATUS: [codec.encode_node_status()],
-        Method.GET_DIGEST: [codec.encode_digest(INDEX)],
-        Method.TRANSFER_LEADERSHIP: [codec.encode_transfer_leadership(TO)],
-        Method.READ_BLOCKS: [encode_read_blocks(False, 700, AtLeast(INDEX))],
-        Method.READ_SNAPSHOT: [codec.encode_snapshot_read(INDEX, TERM, 100)],
+        Method.GET_HOLD: [codec.encode_read(GetHold("h#1"), Stale())],
+        Method.LIST_HOLDS: [codec.encode_read(ListHolds("alice", "h#1", 10), AtLeast(INDEX))],
+        Method.GET_NODE_STATUS: [codec.encode_request(GetNodeStatus())],
+        Method.GET_DIGEST: [codec.encode_request(GetDigest(INDEX))],
+        Method.TRANSFER_LEADERSHIP: [codec.encode_request(TransferLeadership(TO))],
+        Method.READ_BLOCKS: [codec.encode_read(ReadBlocks(False, 700), AtLeast(INDEX))],
+        Method.READ_SNAPSHOT: [codec.encode_request(ReadSnapshot(INDEX, TERM, 100))],
     }
 
 
@@ -127,12 +152,16 @@ def sound_responses():
         ),
         Method.GET_HOLD: ledger_pb2.GetHoldResponse(hold=hold, rows=[record] * 2, index=9),
         Method.LIST_HOLDS: ledger_pb2.ListHoldsResponse(holds=[hold] * 3, next_after="t1", index=9),
-        Method.GET_NODE_STATUS: encode_node_status(status),
-        Method.GET_DIGEST: encode_digest_report(DigestReport(INDEX, bytes(16), 0)),
-        Method.TRANSFER_LEADERSHIP: encode_leadership_moved(LeadershipMoved(TO, TERM)),
-        Method.TRIGGER_SNAPSHOT: encode_snapshot_taken(SnapshotTaken(INDEX, TERM, 10**6, bytes(16), 15)),
+        Method.GET_NODE_STATUS: encode_response(Method.GET_NODE_STATUS, None, status),
+        Method.GET_DIGEST: encode_response(Method.GET_DIGEST, None, DigestReport(INDEX, bytes(16), 0)),
+        Method.TRANSFER_LEADERSHIP: encode_response(Method.TRANSFER_LEADERSHIP, None, LeadershipMoved(TO, TERM)),
+        Method.TRIGGER_SNAPSHOT: encode_response(
+            Method.TRIGGER_SNAPSHOT, None, SnapshotTaken(INDEX, TERM, 10**6, bytes(16), 15)
+        ),
         Method.READ_BLOCKS: encode_blocks_found(shop(3).ledger.read(ReadBlocks(False, 7))),
-        Method.READ_SNAPSHOT: encode_snapshot_part(SnapshotPart(INDEX, TERM, 10**6, bytes(16), 100, b"d" * 200)),
+        Method.READ_SNAPSHOT: encode_response(
+            Method.READ_SNAPSHOT, None, SnapshotPart(INDEX, TERM, 10**6, bytes(16), 100, b"d" * 200)
+        ),
     }
 
 
@@ -141,18 +170,18 @@ RESPONSE_READERS = {
     Method.SUBMIT_TRANSFERS: lambda body: client_codec.decode_submit_transfers(body, 3),
     Method.GET_BALANCE: client_codec.decode_get_balance,
     Method.GET_TRANSFER_STATUS: lambda body: client_codec.decode_get_transfer_status(body, "t1"),
-    Method.GET_ACCOUNT: client_codec.decode_get_account,
-    Method.LIST_ACCOUNTS: client_codec.decode_list_accounts,
+    Method.GET_ACCOUNT: partial(client_codec.decode_answer, AccountFound),
+    Method.LIST_ACCOUNTS: partial(client_codec.decode_answer, AccountsPage),
     Method.LIST_TRANSFERS: client_codec.decode_list_transfers,
     Method.LIST_CHANGES: client_codec.decode_list_changes,
-    Method.GET_HOLD: client_codec.decode_get_hold,
-    Method.LIST_HOLDS: client_codec.decode_list_holds,
-    Method.GET_NODE_STATUS: client_codec.decode_node_status,
-    Method.GET_DIGEST: client_codec.decode_digest,
-    Method.TRANSFER_LEADERSHIP: client_codec.decode_transfer_leadership,
-    Method.TRIGGER_SNAPSHOT: lambda body: client_codec.decode_snapshot_taken(body, INDEX),
+    Method.GET_HOLD: partial(client_codec.decode_answer, HoldFound),
+    Method.LIST_HOLDS: partial(client_codec.decode_answer, HoldsPage),
+    Method.GET_NODE_STATUS: decode_node_status,
+    Method.GET_DIGEST: lambda body: client_codec.decode_answer(DigestReport, body)[0],
+    Method.TRANSFER_LEADERSHIP: lambda body: client_codec.decode_answer(LeadershipMoved, body)[0],
+    Method.TRIGGER_SNAPSHOT: lambda body: decode_snapshot_taken(body, INDEX),
     Method.READ_BLOCKS: lambda body: decode_blocks_found(body, False, 7),
-    Method.READ_SNAPSHOT: lambda body: client_codec.decode_snapshot_part(body, INDEX, TERM, 100),
+    Method.READ_SNAPSHOT: lambda body: decode_snapshot_part(body, INDEX, TERM, 100),
 }
 
 

@@ -15,19 +15,18 @@ from bankd.wire import client_codec, requests
 from bankd.wire.entries import decode_batch, encode_batch_head, wrap_command
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES, REQUEST_BYTES_MAX
 from bankd.wire.methods import Method
-from bankd.wire.protobuf import varint
-from bankd.wire.reads import Read
-from bankd.wire.requests import (
+from bankd.wire.operator_calls import (
     GetDigest,
     GetNodeStatus,
     ReadSnapshot,
     TransferLeadership,
     TriggerSnapshot,
-    Write,
-    decode_request,
+    encode_change,
 )
+from bankd.wire.protobuf import varint
+from bankd.wire.reads import Read
+from bankd.wire.requests import Write, decode_request
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX
-from bankd.wire.status_codec import encode_change
 from tests.wire.strategies import ids, read_modes
 
 A, B = "a" * 40, "b" * 40
@@ -110,9 +109,9 @@ def test_reference_and_reversal_are_refused_until_the_cluster_has_their_version(
 @given(ids, read_modes)
 def test_reads_arrive_with_their_mode(name, mode):
     balance = decode_request(Method.GET_BALANCE, client_codec.encode_get_balance(name, mode))
-    account = decode_request(Method.GET_ACCOUNT, client_codec.encode_get_account(name, mode))
-    status = decode_request(Method.GET_TRANSFER_STATUS, client_codec.encode_get_transfer_status(name, mode))
-    page = decode_request(Method.LIST_ACCOUNTS, client_codec.encode_list_accounts(name, 7, True, mode))
+    account = decode_request(Method.GET_ACCOUNT, client_codec.encode_read(GetAccount(name), mode))
+    status = decode_request(Method.GET_TRANSFER_STATUS, client_codec.encode_read(GetTransfer(name), mode))
+    page = decode_request(Method.LIST_ACCOUNTS, client_codec.encode_read(ListAccounts(name, 7, True), mode))
     assert balance == Read(GetBalance(name), mode)
     assert account == Read(GetAccount(name), mode)
     assert status == Read(GetTransfer(name), mode)
@@ -135,12 +134,12 @@ def test_page_has_a_hundred_accounts_unless_the_caller_says():
 @pytest.mark.parametrize(
     ("method", "body", "expected"),
     [
-        (Method.GET_NODE_STATUS, client_codec.encode_node_status(), GetNodeStatus()),
-        (Method.GET_DIGEST, client_codec.encode_digest(9), GetDigest(9)),
-        (Method.TRANSFER_LEADERSHIP, client_codec.encode_transfer_leadership("n2"), TransferLeadership("n2")),
-        (Method.TRANSFER_LEADERSHIP, client_codec.encode_transfer_leadership(), TransferLeadership(None)),
-        (Method.READ_SNAPSHOT, client_codec.encode_snapshot_read(7, 3, 100), ReadSnapshot(7, 3, 100)),
-        (Method.TRIGGER_SNAPSHOT, client_codec.encode_snapshot_trigger(7), TriggerSnapshot(7)),
+        (Method.GET_NODE_STATUS, client_codec.encode_request(GetNodeStatus()), GetNodeStatus()),
+        (Method.GET_DIGEST, client_codec.encode_request(GetDigest(9)), GetDigest(9)),
+        (Method.TRANSFER_LEADERSHIP, client_codec.encode_request(TransferLeadership("n2")), TransferLeadership("n2")),
+        (Method.TRANSFER_LEADERSHIP, client_codec.encode_request(TransferLeadership(None)), TransferLeadership(None)),
+        (Method.READ_SNAPSHOT, client_codec.encode_request(ReadSnapshot(7, 3, 100)), ReadSnapshot(7, 3, 100)),
+        (Method.TRIGGER_SNAPSHOT, client_codec.encode_request(TriggerSnapshot(7)), TriggerSnapshot(7)),
     ],
 )
 def test_what_operators_ask_arrives(method, body, expected):
@@ -165,10 +164,18 @@ def test_what_operators_ask_arrives(method, body, expected):
         (Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers([], [], [], []), "BATCH_EMPTY"),
         (Method.SUBMIT_TRANSFERS, client_codec.encode_submit_transfers(["t"], ["a"], [], [1]), "COLUMNS_UNEQUAL"),
         (Method.GET_BALANCE, client_codec.encode_get_balance("", LINEARIZABLE), "ACCOUNT_ID_INVALID"),
-        (Method.GET_ACCOUNT, client_codec.encode_get_account("a\x00", LINEARIZABLE), "ACCOUNT_ID_INVALID"),
-        (Method.GET_TRANSFER_STATUS, client_codec.encode_get_transfer_status("", LINEARIZABLE), "CLIENT_TX_ID_MISSING"),
-        (Method.LIST_ACCOUNTS, client_codec.encode_list_accounts("\x7f", 1, False, LINEARIZABLE), "ACCOUNT_ID_INVALID"),
-        (Method.LIST_ACCOUNTS, client_codec.encode_list_accounts("", 1001, False, LINEARIZABLE), "LIMIT_OUT_OF_RANGE"),
+        (Method.GET_ACCOUNT, client_codec.encode_read(GetAccount("a\x00"), LINEARIZABLE), "ACCOUNT_ID_INVALID"),
+        (Method.GET_TRANSFER_STATUS, client_codec.encode_read(GetTransfer(""), LINEARIZABLE), "CLIENT_TX_ID_MISSING"),
+        (
+            Method.LIST_ACCOUNTS,
+            client_codec.encode_read(ListAccounts("\x7f", 1, False), LINEARIZABLE),
+            "ACCOUNT_ID_INVALID",
+        ),
+        (
+            Method.LIST_ACCOUNTS,
+            client_codec.encode_read(ListAccounts("", 1001, False), LINEARIZABLE),
+            "LIMIT_OUT_OF_RANGE",
+        ),
         (Method.CHANGE_MEMBERS, encode_change((), (), is_dry=False), "CHANGE_MALFORMED"),
         (Method.CHANGE_MEMBERS, added_at("foo"), "ADDRESS_MALFORMED"),
         (Method.CHANGE_MEMBERS, added_at("foo:bar"), "ADDRESS_MALFORMED"),

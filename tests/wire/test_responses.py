@@ -1,10 +1,13 @@
 """Answers from a node's hand to a client's: round trips, the fixed words of bank.v1, and made-up bytes."""
 
+from functools import partial
+
 import attrs
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from bankd.client.core import calls
 from bankd.core.ledger.commands import (
     AccountCreated,
     CreateAccount,
@@ -29,14 +32,22 @@ from bankd.core.ledger.queries import (
 )
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
-from bankd.status import SnapshotPart, SnapshotTaken
+from bankd.status import DigestReport, LeadershipMoved, SnapshotPart, SnapshotTaken
 from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, ROW_MALFORMED, TransferStatus
 from bankd.wire import client_codec
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import (
+    GetDigest,
+    GetNodeStatus,
+    ReadSnapshot,
+    TransferLeadership,
+    TriggerSnapshot,
+    decode_node_status,
+)
 from bankd.wire.reads import Read
-from bankd.wire.requests import GetDigest, GetNodeStatus, ReadSnapshot, TransferLeadership, TriggerSnapshot, Write
+from bankd.wire.requests import Write
 from bankd.wire.responses import encode_response
-from bankd.wire.snapshots.calls import PART_BYTES_MAX
+from bankd.wire.snapshots.calls import PART_BYTES_MAX, decode_snapshot_part, decode_snapshot_taken
 from tests.wire.strategies import (
     account_records,
     accounts_created,
@@ -80,15 +91,20 @@ def refused(method, request, result, index=0):
     [
         (accounts_created, Method.CREATE_ACCOUNT, CREATE, client_codec.decode_create_account),
         (transfers_done(), Method.SUBMIT_TRANSFERS, SUBMIT, client_codec.decode_submit_transfers),
-        (node_statuses, Method.GET_NODE_STATUS, GetNodeStatus(), client_codec.decode_node_status),
-        (digest_reports, Method.GET_DIGEST, GetDigest(0), client_codec.decode_digest),
+        (node_statuses, Method.GET_NODE_STATUS, GetNodeStatus(), decode_node_status),
+        (
+            digest_reports,
+            Method.GET_DIGEST,
+            GetDigest(0),
+            lambda body: client_codec.decode_answer(DigestReport, body)[0],
+        ),
         (
             leadership_moves,
             Method.TRANSFER_LEADERSHIP,
             TransferLeadership(None),
-            client_codec.decode_transfer_leadership,
+            lambda body: client_codec.decode_answer(LeadershipMoved, body)[0],
         ),
-        (snapshots_taken, Method.TRIGGER_SNAPSHOT, TriggerSnapshot(0), client_codec.decode_snapshot_taken),
+        (snapshots_taken, Method.TRIGGER_SNAPSHOT, TriggerSnapshot(0), decode_snapshot_taken),
     ],
     ids=["account", "transfers", "status", "digest", "leader", "snapshot"],
 )
@@ -106,11 +122,15 @@ def test_answer_comes_back_as_it_was(results, method, request_, decode, data):
     ("answers", "method", "decode"),
     [
         (st.builds(BalanceFound, money), Method.GET_BALANCE, client_codec.decode_get_balance),
-        (st.builds(AccountFound, account_records), Method.GET_ACCOUNT, client_codec.decode_get_account),
+        (
+            st.builds(AccountFound, account_records),
+            Method.GET_ACCOUNT,
+            partial(client_codec.decode_answer, AccountFound),
+        ),
         (
             st.builds(AccountsPage, st.lists(account_records, max_size=4).map(tuple), st.booleans()),
             Method.LIST_ACCOUNTS,
-            client_codec.decode_list_accounts,
+            partial(client_codec.decode_answer, AccountsPage),
         ),
         (
             st.builds(TransferFound, transfer_records.map(lambda record: attrs.evolve(record, tx_id=T))),
@@ -123,15 +143,17 @@ def test_answer_comes_back_as_it_was(results, method, request_, decode, data):
 @given(data=st.data(), index=u64.filter(bool), age_ms=u64)
 def test_answer_to_a_read_comes_back_with_its_index_and_age(answers, method, decode, data, index, age_ms):
     answer = data.draw(answers)
-    found = {BalanceFound: "balance", AccountFound: "record", TransferFound: "record"}.get(type(answer))
+    found = {BalanceFound: "balance", TransferFound: "record"}.get(type(answer))
     body = answered(method, STATUS_OF_T, answer, index, age_ms)
+    if isinstance(answer, AccountsPage):
+        answer = attrs.evolve(answer, index=index)
     assert decode(body)[:3] == (getattr(answer, found) if found else answer, index, age_ms)
 
 
 def test_snapshot_that_does_not_cover_the_requested_index_is_a_protocol_error():
     body = answered(Method.TRIGGER_SNAPSHOT, TriggerSnapshot(8), SnapshotTaken(7, 1, 9, b"a", 0))
     with pytest.raises(ProtocolError, match="asked for was one that covers"):
-        client_codec.decode_snapshot_taken(body, 8)
+        decode_snapshot_taken(body, 8)
 
 
 NEWEST = ReadSnapshot(0, 0, 0)
@@ -145,7 +167,7 @@ def part(offset=0, data=b"data", size_bytes=100):
 @pytest.mark.parametrize("sent", [part(), part(96), part(100, b""), part(0, b"x" * PART_BYTES_MAX, PART_BYTES_MAX)])
 def test_part_of_a_snapshot_comes_back_as_it_was(place, sent):
     body = answered(Method.READ_SNAPSHOT, NEWEST, sent)
-    assert client_codec.decode_snapshot_part(body, *place, sent.offset) == sent
+    assert decode_snapshot_part(body, *place, sent.offset) == sent
 
 
 # The fixed words and shapes of bank.v1
@@ -294,14 +316,14 @@ def test_transfer_status_unknown_here_is_a_protocol_error(status):
 def test_part_that_was_not_asked_for_or_leads_nowhere_is_a_protocol_error(index, term, offset, sent):
     body = answered(Method.READ_SNAPSHOT, NEWEST, sent)
     with pytest.raises(ProtocolError, match="a part of"):
-        client_codec.decode_snapshot_part(body, index, term, offset)
+        decode_snapshot_part(body, index, term, offset)
 
 
 def test_missing_balance_or_account_is_a_protocol_error():
     with pytest.raises(ProtocolError):
         client_codec.decode_get_balance(bank_pb2.GetBalanceResponse(index=3).SerializeToString())
     with pytest.raises(ProtocolError):
-        client_codec.decode_get_account(ledger_pb2.GetAccountResponse(index=3).SerializeToString())
+        calls.get_account("a", LINEARIZABLE).decode(ledger_pb2.GetAccountResponse(index=3).SerializeToString())
 
 
 def test_a_sum_that_began_before_its_log_index_was_applied_is_refused():

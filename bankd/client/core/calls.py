@@ -1,6 +1,6 @@
 """Build each call: the bytes of its request, and the function that decodes its answer.
 
-Nothing is sent from here. A request that is wrong whatever the ledger holds is refused here, by the ledger's own rules,
+Nothing is sent from here. A request that is wrong whatever the ledger holds is refused here, by the checks of a node,
 before it costs a round trip.
 """
 
@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date
 from functools import partial
 from itertools import islice, repeat
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
 from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import Call, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
 from bankd.client.hold_results import Hold, HoldsPage
@@ -30,16 +30,17 @@ from bankd.client.results import (
     TransfersPage,
 )
 from bankd.client.transaction_results import BalanceSum, ClosedPeriod, Sums, Transaction
-from bankd.core.columns import OPTIONAL, STORED, Kind, needed_version
+from bankd.core.columns import OPTIONAL, Kind, needed_version
+from bankd.core.days import is_day
+from bankd.core.ledger import queries
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, available
-from bankd.core.ledger.queries import ListTransfers, Moment
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.validation import (
     validate_account_id,
     validate_create_account,
     validate_tx_id,
-    validate_value,
 )
-from bankd.errors import Code, Refusal
+from bankd.errors import Code, ProtocolError, Refusal
 from bankd.types import (
     LINEARIZABLE,
     NO_FLOOR,
@@ -50,12 +51,11 @@ from bankd.types import (
     TxId,
 )
 from bankd.wire import client_codec as codec
+from bankd.wire.call_table import RPC_OF
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
 from bankd.wire.hello import PROGRAM_TOO_OLD
-from bankd.wire.methods import NO_FEATURES, Feature, Method
+from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error
-
-PAGE_ACCOUNTS_MAX: Final = 1000
 
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
 _TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
@@ -82,15 +82,26 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
     return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True, decode_again=decode_again)
 
 
+def read_call(
+    query: queries.Query,
+    mode: ReadMode,
+    decode: Callable[[bytes], T],
+    encode: Callable[[Any, ReadMode], bytes] = codec.encode_read,
+) -> Call[T]:
+    """Build a read as its row in the call table says. Raises InvalidArgument if a node would refuse it."""
+    rpc = RPC_OF[type(query)]
+    _raise_if(rpc.validate(query))
+    return Call(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+
+
 def get_account(account: TextLike, mode: ReadMode) -> Call[Account]:
-    account = text("account", account)
-    _raise_if(validate_account_id(account, system_allowed=True))
-
     def decode(body: bytes) -> Account:
-        record, index, _age_ms = codec.decode_get_account(body)
-        return account_of(record, index)
+        found, index, _age_ms = codec.decode_answer(queries.AccountFound, body)
+        if not found.record.account:
+            raise ProtocolError("an answer without an account")
+        return account_of(found.record, index)
 
-    return Call(Method.GET_ACCOUNT, codec.encode_get_account(account, mode), decode)
+    return read_call(queries.GetAccount(AccountId(text("account", account))), mode, decode)
 
 
 def get_balance(account: TextLike, mode: ReadMode) -> Call[Balance]:
@@ -125,13 +136,18 @@ def list_accounts(
     balances_only: bool = False,
 ) -> Call[AccountsPage]:
     """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
-    after, limit = text("after", after), whole("limit", limit)
-    _raise_if(validate_account_id(after, system_allowed=True) if after else None)
-    _raise_if(_judge_limit(limit))
-    prefix, packed = _account_conditions(prefix, labels)
+    query = queries.ListAccounts(
+        text("after", after),
+        _limit(limit, "accounts"),
+        system,
+        at.index,
+        _prefix(prefix),
+        packed_labels(labels),
+        at.time_ns,
+    )
 
     def decode(body: bytes) -> AccountsPage:
-        page, index, age_ms = codec.decode_list_accounts(body)
+        page, index, age_ms = codec.decode_answer(queries.AccountsPage, body)
         if at.index and not at.time_ns and index != at.index:
             message = f"the node runs an older program, which cannot list the accounts as of index {at.index}"
             raise to_error(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"index": str(index)}))
@@ -142,51 +158,37 @@ def list_accounts(
         accounts = tuple(account_of(record, index) for record in page.records)
         return AccountsPage(accounts, page.more, index, age_ms, next_after, page.holds_index)
 
-    body = codec.encode_list_accounts(after, limit, system, mode, at.index, prefix, packed, at.time_ns)
-    features = _transactions_if(at.time_ns or prefix or packed)
-    return Call(Method.LIST_ACCOUNTS, body, decode, features=features)
+    return read_call(query, mode, decode)
 
 
 def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> Call[Sums]:
     is_past = at != _NOW
 
     def decode(body: bytes) -> Sums:
-        found = codec.decode_sum_balances(body)
+        found = codec.decode_answer(queries.SumsFound, body)[0]
         sums = [BalanceSum(*attrs.astuple(one, recurse=False)) for one in found.sums]
         known = [attrs.evolve(one, held=None, incoming=None) for one in sums] if is_past else sums
         return Sums(tuple(known), found.index, found.provisional)
 
-    body = codec.encode_sum_balances(*_account_conditions(prefix, labels), system, mode, at.index, at.time_ns)
-    return Call(Method.SUM_BALANCES, body, decode, features=Feature.TRANSACTIONS)
-
-
-def _account_conditions(prefix: str, labels: object) -> tuple[str, str]:
-    prefix, packed = text("prefix", prefix), packed_labels(labels)
-    _raise_if(validate_account_id(prefix, system_allowed=True) if prefix else None)
-    _raise_if(validate_value(STORED["labels"], packed) if packed else None)
-    return prefix, packed
-
-
-def _transactions_if(is_used: object) -> Feature:
-    """Return what a node must announce if a new condition is used. An older one would ignore it, and list too much."""
-    return Feature.TRANSACTIONS if is_used else NO_FEATURES
+    query = queries.SumBalances(_prefix(prefix), packed_labels(labels), system, at.index, at.time_ns)
+    return read_call(query, mode, decode)
 
 
 def list_currencies(mode: ReadMode) -> Call[tuple[Currency, ...]]:
     def decode(body: bytes) -> tuple[Currency, ...]:
-        return codec.decode_list_currencies(body)[0]
+        return codec.decode_answer(queries.CurrenciesFound, body)[0].currencies
 
-    return Call(Method.LIST_CURRENCIES, codec.encode_list_currencies(mode), decode, features=Feature.TRANSACTIONS)
+    return read_call(queries.ListCurrencies(), mode, decode)
 
 
 def list_closed_periods(mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
     def decode(body: bytes) -> tuple[ClosedPeriod, ...]:
-        closings = codec.decode_list_closed_periods(body)
+        closings = codec.decode_answer(queries.ClosingsFound, body)[0].closings
+        if not all(is_day(one.last_day) for one in closings):
+            raise ProtocolError("a closed period has no valid day")
         return tuple([ClosedPeriod(date.fromisoformat(one.last_day), one.index, one.time_ns) for one in closings])
 
-    return Call(
-        Method.LIST_CLOSED_PERIODS, codec.encode_list_closed_periods(mode), decode, features=Feature.TRANSACTIONS
-    )
+    return read_call(queries.ListClosedPeriods(), mode, decode)
 
 
 def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
@@ -203,27 +205,16 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPe
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
     """Build the call. `conditions` holds the caller's unchecked values, but for times, dates and kinds."""
-    account = None if conditions.account is None else AccountId(text("account", conditions.account))
     query = attrs.evolve(
         conditions,
-        account=account,
+        account=_account_or_any(conditions.account),
         until_index=whole("until_index", conditions.until_index),
         statuses=tuple(map(TransferStatus, conditions.statuses)),
         text=text("text", conditions.text),
-        limit=whole("limit", conditions.limit),
+        limit=_limit(conditions.limit, "transfers"),
         reference=text("reference", conditions.reference),
         caller=text("caller", conditions.caller),
     )
-    values = [
-        ("reference", query.reference),
-        ("caller", query.caller),
-        ("value_date", query.value_date_min),
-        ("value_date", query.value_date_max),
-    ]
-    refusals = [validate_value(STORED[name], value) for name, value in values if value]
-    _raise_if(next(filter(None, refusals), None))
-    _raise_if(_judge_limit(query.limit, "transfers"))
-    _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
 
     def decode(body: bytes) -> TransfersPage:
         page, token, index, age_ms = codec.decode_list_transfers(body)
@@ -231,9 +222,9 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         return TransfersPage(tuple(found), token, index, age_ms, page.balance)
 
-    body = codec.encode_list_transfers(query, text("page_token", page_token), mode)
-    features = Feature.HISTORY | _transactions_if(query.kinds or refusals)
-    return Call(Method.LIST_TRANSFERS, body, decode, features=features)
+    return read_call(
+        query, mode, decode, partial(codec.encode_list_transfers, page_token=text("page_token", page_token))
+    )
 
 
 def list_changes(
@@ -245,72 +236,50 @@ def list_changes(
     kinds: Iterable[str] = (),
 ) -> Call[ChangesPage]:
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
-    account = None if account is None else text("account", account)
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
     position = "" if after is None else text("after", after) if isinstance(after, str) else str(whole("after", after))
-    _raise_if(_judge_limit(limit := whole("limit", limit), "changes"))
-    _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
+    query = queries.ListChanges(None, _account_or_any(account), _limit(limit, "changes"), kinds=row_kinds(kinds))
 
     def decode(body: bytes) -> ChangesPage:
         changes, reached, more, index, age_ms = codec.decode_list_changes(body)
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms)
 
-    kinds = row_kinds(kinds)
-    body = codec.encode_list_changes(position, account, limit, round(wait_s * 1000), mode, kinds)
-    return Call(
-        Method.LIST_CHANGES, body, decode, features=Feature.HISTORY | _transactions_if(kinds), traced=not wait_s
-    )
+    encode = partial(codec.encode_list_changes, after=position, wait_ms=round(wait_s * 1000))
+    return read_call(query, mode, decode, encode)._replace(traced=not wait_s)
 
 
 def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> Call[Transfer]:
-    tx_id = text("tx_id", tx_id)
-    _raise_if(validate_tx_id(tx_id))
-
-    def decode(body: bytes) -> Transfer:
-        found, _index, _age_ms = codec.decode_get_transfer_status(body, tx_id)
-        return transfer_of(found)
-
-    return Call(Method.GET_TRANSFER_STATUS, codec.encode_get_transfer_status(tx_id, mode), decode)
+    query = queries.GetTransfer(TxId(text("tx_id", tx_id)))
+    return read_call(query, mode, lambda body: transfer_of(codec.decode_get_transfer_status(body, query.tx_id)[0]))
 
 
 def get_transaction(tx_id: TextLike, mode: ReadMode) -> Call[Transaction]:
-    tx_id = text("tx_id", tx_id)
-    _raise_if(validate_tx_id(tx_id))
-
     def decode(body: bytes) -> Transaction:
-        return transaction_of(codec.decode_get_transaction(body)[0])
+        rows = codec.decode_answer(queries.TransactionFound, body)[0].rows
+        legs = rows[0].optional.get("legs", 0) if rows else 0
+        if not min(legs, 1) < len(rows) <= legs + 1:  # A tenant gets only its own legs.
+            raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
+        return transaction_of(rows)
 
-    body = codec.encode_get_transaction(tx_id, mode)
-    return Call(Method.GET_TRANSACTION, body, decode, features=Feature.TRANSACTIONS)
+    return read_call(queries.GetTransaction(TxId(text("tx_id", tx_id))), mode, decode)
 
 
 def get_hold(hold_id: TextLike, mode: ReadMode) -> Call[Hold]:
-    hold_id = text("the id of a hold", hold_id)
-    if not hold_id:  # the words for a missing id of a transfer would ask for a `tx_id`
-        raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
-    _raise_if(validate_tx_id(hold_id))
-
     def decode(body: bytes) -> Hold:
-        found, index, _age_ms = codec.decode_get_hold(body)
+        found, index, _age_ms = codec.decode_answer(queries.HoldFound, body)
         return hold_of(found.record, index, found.rows)
 
-    return Call(Method.GET_HOLD, codec.encode_get_hold(hold_id, mode), decode, features=Feature.TRANSACTIONS)
+    return read_call(queries.GetHold(_hold_id(hold_id)), mode, decode)
 
 
 def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: ReadMode) -> Call[HoldsPage]:
-    account = None if account is None else text("account", account)
-    after, limit = text("after", after), whole("limit", limit)
-    _raise_if(_judge_limit(limit, "holds") or validate_value(STORED["hold"], after))
-    _raise_if(None if account is None else validate_account_id(account, system_allowed=True))
-
     def decode(body: bytes) -> HoldsPage:
-        page, index, age_ms = codec.decode_list_holds(body)
+        page, index, age_ms = codec.decode_answer(queries.HoldsPage, body)
         return HoldsPage(tuple([hold_of(record, index) for record in page.records]), page.next_after, index, age_ms)
 
-    return Call(
-        Method.LIST_HOLDS, codec.encode_list_holds(account, after, limit, mode), decode, features=Feature.TRANSACTIONS
-    )
+    query = queries.ListHolds(_account_or_any(account), text("after", after), _limit(limit, "holds"))
+    return read_call(query, mode, decode)
 
 
 def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: TextLike, **given: object) -> TransferRow:
@@ -407,11 +376,32 @@ def not_opened(account: str, created: AccountCreated) -> Refusal:
     return Refusal(Code.ALREADY_EXISTS, "ACCOUNT_EXISTS", message, metadata={"account": account})
 
 
-def _judge_limit(limit: int, what: str = "accounts") -> Refusal | None:
-    if 1 <= limit <= PAGE_ACCOUNTS_MAX:
-        return None
-    message = f"a page has 1 to {PAGE_ACCOUNTS_MAX} {what}, {limit} were asked for"
-    return Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message)
+def _account_or_any(account: object) -> AccountId | None:
+    return None if account is None else AccountId(text("account", account))
+
+
+# For these three arguments, the client has other words or reasons than a node. Programs may compare them.
+
+
+def _limit(given: object, what: str) -> int:
+    """Return the limit of a page. A node would take 0 for the default."""
+    if not 1 <= (limit := whole("limit", given)) <= PAGE_RECORDS_MAX:
+        message = f"a page has 1 to {PAGE_RECORDS_MAX} {what}, {limit} were asked for"
+        raise to_error(Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message))
+    return limit
+
+
+def _prefix(given: object) -> str:
+    if prefix := text("prefix", given):
+        _raise_if(validate_account_id(prefix, system_allowed=True))
+    return prefix
+
+
+def _hold_id(given: object) -> TxId:
+    if not (hold_id := text("the id of a hold", given)):  # the words for a transfer would ask for a `tx_id`
+        raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
+    _raise_if(validate_tx_id(hold_id))
+    return TxId(hold_id)
 
 
 def _raise_if(refusal: Refusal | None) -> None:

@@ -27,7 +27,6 @@ INCARNATION_MAX: Final = 2**32  # one refutation a second for 136 years; a highe
 NODE_ID_BYTES_MAX: Final = 64
 LABELS_MAX: Final = 16
 LABEL_BYTES_MAX: Final = 64  # of a key, and of a value
-ADDRESS_BYTES_MAX: Final = 259  # a host name of 253, a colon, a port
 VERSION_BYTES_MAX: Final = 64
 RESOURCE_BYTES_MAX: Final = 16
 

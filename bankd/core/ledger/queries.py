@@ -6,7 +6,7 @@ No client sends `within`. A node sets it to the read prefixes of a tenant (reads
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -16,6 +16,9 @@ from bankd.types import DEFAULT_CURRENCY, AccountId, Currency, LegKind, LogIndex
 
 if TYPE_CHECKING:
     from bankd.core.ledger.state.blocks import Block, StateHead  # Clients start faster without it.
+
+PAGE_RECORDS_MAX: Final = 1000  # of every list: accounts, holds, transfers and changes
+PAGE_RECORDS_DEFAULT: Final = 100  # for a request without a limit
 
 
 @frozen

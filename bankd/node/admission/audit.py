@@ -20,16 +20,9 @@ from bankd.process.audit_log import AuditLog
 from bankd.wire.client_codec import decode_create_account
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import METHODS, Method
+from bankd.wire.operator_calls import ChangeMembers, GetDigest, ReadSnapshot, TransferLeadership, TriggerSnapshot
 from bankd.wire.refusal_codec import decode_refusal
-from bankd.wire.requests import (
-    ChangeMembers,
-    GetDigest,
-    ReadSnapshot,
-    TransferLeadership,
-    TriggerSnapshot,
-    Write,
-    decode_request,
-)
+from bankd.wire.requests import Write, decode_request
 
 log = logging.getLogger("bankd.node.audit")
 

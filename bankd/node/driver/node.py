@@ -70,8 +70,8 @@ from bankd.tracing.setup import is_on
 from bankd.types import DRY_RUNS_MAX, NodeId, Report
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import DRY_RUN, WRITES, Feature, features_of
+from bankd.wire.operator_calls import ReadSnapshot
 from bankd.wire.reads import Read
-from bankd.wire.requests import ReadSnapshot
 
 if TYPE_CHECKING:
     from bankd.tracing.node import NodeSpans  # OpenTelemetry is loaded only while tracing is on

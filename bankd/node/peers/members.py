@@ -42,8 +42,8 @@ from bankd.types import DirectoryId, NodeId
 from bankd.wire.frames import ITEM, encode_frame
 from bankd.wire.hello import Endpoint, Hello
 from bankd.wire.methods import RAFT, Feature
+from bankd.wire.operator_calls import ChangeMembers
 from bankd.wire.peers.raft_codec import encode_message
-from bankd.wire.requests import ChangeMembers
 
 VERSIONS_MAX: Final = 1_000  # the number of nodes whose versions are remembered
 ENDPOINTS_MAX: Final = 9  # in a Hello, whose size is limited

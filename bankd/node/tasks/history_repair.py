@@ -24,9 +24,11 @@ from bankd.storage.history.format import file_name
 from bankd.storage.history.store import HistoryCopy, HistoryStore
 from bankd.storage.snapshots.format import decode_header
 from bankd.types import LogIndex, Term
+from bankd.wire.client_codec import encode_request
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method
-from bankd.wire.snapshots.calls import decode_snapshot_part, encode_snapshot_read
+from bankd.wire.operator_calls import ReadSnapshot
+from bankd.wire.snapshots.calls import decode_snapshot_part
 
 log = logging.getLogger("bankd.node.history_repair")
 
@@ -94,7 +96,7 @@ async def _ask(link: PeerLink, index: LogIndex, term: Term, offset: int) -> Snap
         answers.append(answer)
         answered.set()
 
-    body, timeout_ms = encode_snapshot_read(index, term, offset), int(ANSWER_S_MAX * 1000)
+    body, timeout_ms = encode_request(ReadSnapshot(index, term, offset)), int(ANSWER_S_MAX * 1000)
     request = Frame(FrameKind.REQUEST, 0, Method.READ_SNAPSHOT, timeout_ms, 0, body)
     if link.forward(request, ThisNode(), trio.current_time() + ANSWER_S_MAX, take) is not None:
         raise _NotSent("not connected")

@@ -10,7 +10,7 @@ from bankd.node.peers.links import PeerLink
 from bankd.status import NodeStatus
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method
-from bankd.wire.status_codec import decode_node_status
+from bankd.wire.operator_calls import decode_node_status
 
 ANSWER_S_MAX: Final = 0.5  # a running node answers immediately
 

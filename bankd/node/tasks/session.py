@@ -26,28 +26,27 @@ from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import FOLLOWED, AuditTrail, Note
 from bankd.node.admission.tenants import authorize_read, forwarded_as_seen
 from bankd.node.admission.writes import authorize_write, with_rights
-from bankd.node.driver.calls import PendingCall, answer_bytes
+from bankd.node.driver.calls import PendingCall
 from bankd.node.driver.node import SHUTTING_DOWN, Node
 from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.replies import Replies
 from bankd.types import NodeId, frozen
+from bankd.wire.call_table import RPCS
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
 from bankd.wire.methods import DRY_RUN, WRITES
-from bankd.wire.origins import join_checked
-from bankd.wire.reads import Read
-from bankd.wire.requests import (
+from bankd.wire.operator_calls import (
     ChangeMembers,
     GetDigest,
     GetMembers,
     GetNodeStatus,
     ReadSnapshot,
-    Request,
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
-    Write,
-    decode_request,
 )
+from bankd.wire.origins import join_checked
+from bankd.wire.reads import Read
+from bankd.wire.requests import Request, Write, decode_request
 from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW
 
 DEADLINE_S_DEFAULT: Final = 60.0  # for a call that names no deadline; no call gets more
@@ -175,7 +174,7 @@ class Session:
 
     def _admit(self, call: IncomingCall, request: Request, places: Places, within: Within) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
-        replies, method, room = self.replies, call.method, answer_bytes(request)
+        replies, method, room = self.replies, call.method, RPCS[call.method].estimate_answer_bytes(request)
         note = None if call.trace is None and method not in FOLLOWED else self._follow(call)[0]
         replies.expect_answer(room, method in WRITES)
         places.take(replies.caller)

@@ -4,13 +4,14 @@ from typing import Final, assert_never
 
 import attrs
 
+from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransfers
-from bankd.core.ledger.queries import ListTransfers
 from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE, PERIODS_SINCE, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit, first_version_with
 from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
+from bankd.wire.call_table import RPC_OF
 from bankd.wire.methods import Method
 from bankd.wire.origins import encode_origin
 from bankd.wire.transactions import transactions_request
@@ -62,7 +63,7 @@ def encoded(request: Request) -> tuple[Method, bytes]:
         case Balance(account=account, mode=mode):
             return Method.GET_BALANCE, client_codec.encode_get_balance(account, mode)
         case OutcomeOf(tx_id=tx_id, mode=mode):
-            return Method.GET_TRANSFER_STATUS, client_codec.encode_get_transfer_status(tx_id, mode)
+            return Method.GET_TRANSFER_STATUS, client_codec.encode_read(queries.GetTransfer(tx_id), mode)
         case Ask():
             return _encoded_question(request)
         case _:
@@ -72,25 +73,26 @@ def encoded(request: Request) -> tuple[Method, bytes]:
 def _encoded_question(ask: Ask) -> tuple[Method, bytes]:
     values, mode = dict(ask.values), ask.mode
     prefix, labels, system = values.get("prefix", ""), values.get("labels", ""), "system" in values
+    query: queries.Query
     match ask.question:
         case "transaction":
-            return Method.GET_TRANSACTION, client_codec.encode_get_transaction(values.get("tx_id", ""), mode)
+            query = queries.GetTransaction(values.get("tx_id", ""))
         case "currencies":
-            return Method.LIST_CURRENCIES, client_codec.encode_list_currencies(mode)
+            query = queries.ListCurrencies()
         case "periods":
-            return Method.LIST_CLOSED_PERIODS, client_codec.encode_list_closed_periods(mode)
+            query = queries.ListClosedPeriods()
         case "account":
-            return Method.GET_ACCOUNT, client_codec.encode_get_account(values.get("account", ""), mode)
+            query = queries.GetAccount(values.get("account", ""))
         case "accounts":
-            return Method.LIST_ACCOUNTS, client_codec.encode_list_accounts("", 0, system, mode, 0, prefix, labels)
+            query = queries.ListAccounts(limit=0, system=system, prefix=prefix, labels=labels)
         case "sums":
-            return Method.SUM_BALANCES, client_codec.encode_sum_balances(prefix, labels, system, mode)
+            query = queries.SumBalances(prefix, labels, system)
         case "hold":
-            return Method.GET_HOLD, client_codec.encode_get_hold(values.get("hold", ""), mode)
+            query = queries.GetHold(values.get("hold", ""))
         case "holds":
-            account, after, limit = values.get("account"), values.get("after", ""), values.get("limit", 0)
-            return Method.LIST_HOLDS, client_codec.encode_list_holds(account, after, limit, mode)
+            query = queries.ListHolds(values.get("account"), values.get("after", ""), values.get("limit", 0))
         case _:
             kinds = tuple(map(LegKind, values.pop("kinds").split(","))) if "kinds" in values else ()
-            query = ListTransfers(kinds=kinds, **values)
-            return Method.LIST_TRANSFERS, client_codec.encode_list_transfers(query, "", mode)
+            query = queries.ListTransfers(kinds=kinds, **values)
+            return Method.LIST_TRANSFERS, client_codec.encode_list_transfers(query, mode)
+    return RPC_OF[type(query)].method, client_codec.encode_read(query, mode)

@@ -7,16 +7,10 @@ from bankd.core.ledger.queries import BlocksFound
 from bankd.core.ledger.state.blocks import AccountRows, Block, EntryRows, StateHead, StateInvalid, TransferRows
 from bankd.errors import ProtocolError
 from bankd.pb import cluster_pb2 as pb
-from bankd.types import ReadMode
-from bankd.wire.client_codec import encode_read_mode
 from bankd.wire.protobuf import parse
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
 
 ANSWER_BYTES_MAX: Final = 1 << 20  # unless its first block is larger, which still fits into a frame
-
-
-def encode_read_blocks(of_accounts: bool, first: int, mode: ReadMode) -> bytes:
-    return pb.ReadBlocksRequest(of_accounts=of_accounts, first=first, read=encode_read_mode(mode)).SerializeToString()
 
 
 def encode_blocks_found(found: BlocksFound) -> bytes:

@@ -1,4 +1,4 @@
-"""What operators ask of one node about snapshots, both ways: to take one, and to read its file in parts.
+"""Check and word the answers about snapshots: one that was taken, and the parts of its file.
 
 A part is raw bytes of the file. Only the whole proves itself (bankd/storage/snapshots/format.py), so the reader of
 parts verifies the file that results. What is checked here is that a part belongs to the file that was asked for, and
@@ -11,18 +11,10 @@ from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import cluster_pb2 as pb
 from bankd.status import SnapshotPart, SnapshotTaken
 from bankd.types import LogIndex, Term
-from bankd.wire.protobuf import parse, to_message, to_value
+from bankd.wire.by_name import to_value
+from bankd.wire.protobuf import parse
 
 PART_BYTES_MAX: Final = 1 << 20  # a quarter of a frame; on its own connection it delays no other answers
-
-
-def encode_snapshot_trigger(at_least: LogIndex) -> bytes:
-    """Index 0 asks for what the node has applied."""
-    return pb.TriggerSnapshotRequest(at_least=at_least).SerializeToString()
-
-
-def encode_snapshot_taken(taken: SnapshotTaken) -> bytes:
-    return to_message(pb.TriggerSnapshotResponse, taken).SerializeToString()
 
 
 def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:
@@ -31,16 +23,6 @@ def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:
     if message.index < at_least:
         raise ProtocolError(f"a snapshot at {message.index}, asked for was one that covers {at_least}")
     return to_value(SnapshotTaken, message)
-
-
-def encode_snapshot_read(index: LogIndex, term: Term, offset: int) -> bytes:
-    """Index 0 asks for the newest sound one."""
-    return pb.ReadSnapshotRequest(index=index, term=term, offset=offset).SerializeToString()
-
-
-def encode_snapshot_part(part: SnapshotPart) -> bytes:
-    assert len(part.data) <= PART_BYTES_MAX, f"part of {len(part.data)} bytes"
-    return to_message(pb.ReadSnapshotResponse, part).SerializeToString()
 
 
 def decode_snapshot_part(body: bytes, index: LogIndex, term: Term, offset: int) -> SnapshotPart:

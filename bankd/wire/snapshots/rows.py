@@ -23,7 +23,6 @@ from typing import Any, Final, assert_never, cast
 from google.protobuf.message import Message
 
 from bankd.core.columns import FIXED, NUMBERED, Column, Kind
-from bankd.core.ledger.commands import Closing
 from bankd.core.ledger.state.blocks import (
     AccountRows,
     Block,
@@ -42,7 +41,8 @@ from bankd.core.velocity import are_limits, pack_limits, unpack_limits
 from bankd.errors import ProtocolError
 from bankd.pb import snapshot_pb2 as pb
 from bankd.types import DEFAULT_CURRENCY, AccountId, AccountState, Currency, TxId
-from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, to_message, to_value
+from bankd.wire.by_name import to_message, to_value
+from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse
 
 VERSION: Final = 1
 # ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.6 MB. No kind of row
@@ -94,8 +94,7 @@ def _message(block: Block) -> tuple[int, Message]:
 def _head(head: StateHead) -> pb.Head:
     listed = () if head.currencies == (DEFAULT_CURRENCY,) else head.currencies
     currencies = [to_message(pb.Currency, one) for one in listed]
-    closings = [to_message(pb.Closing, one) for one in head.closings]
-    return to_message(pb.Head, head, version=VERSION, currencies=currencies, closings=closings)
+    return to_message(pb.Head, head, version=VERSION, currencies=currencies)
 
 
 def _accounts(rows: AccountRows) -> pb.Accounts:
@@ -207,8 +206,7 @@ def _opened_head(message: pb.Block) -> StateHead:
     if head.version < VERSION:
         raise StateInvalid(f"rows of version {head.version}, which no program wrote")
     currencies = tuple([to_value(Currency, one) for one in head.currencies])
-    closings = tuple([to_value(Closing, one) for one in head.closings])
-    return to_value(StateHead, head, currencies=currencies or (DEFAULT_CURRENCY,), closings=closings)
+    return to_value(StateHead, head, currencies=currencies or (DEFAULT_CURRENCY,))
 
 
 def _opened_accounts(message: pb.Block) -> AccountRows:

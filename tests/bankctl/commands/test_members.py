@@ -10,7 +10,7 @@ from bankd.core.replica import refusals
 from bankd.errors import Exit
 from bankd.status import MembershipReport, MeshMember, Newcomer
 from bankd.types import DirectoryId, LogIndex, NodeId
-from bankd.wire.requests import ChangeMembers
+from bankd.wire.operator_calls import ChangeMembers
 from tests.bankctl import harness
 from tests.bankctl.harness import Keyboard
 from tests.client.fake_server import FakeBank

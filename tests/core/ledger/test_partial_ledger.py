@@ -152,7 +152,10 @@ def real_answers(bank, commands, clock_ns=0):
     """
     ledger, parted = bank.ledger, [one for command in commands for one in (command, Unreadable())]
     outcomes = ledger.apply(ledger.applied_index + 1, clock_ns, parted)[::2]
-    return [one if isinstance(one, RequestConflict) else encode_response(0, None, one) for one in outcomes]
+    return [
+        one if isinstance(one, RequestConflict) else encode_response(METHODS[type(command)], None, one)
+        for command, one in zip(commands, outcomes, strict=True)
+    ]
 
 
 def banks_after(traffic, entries, *banks):

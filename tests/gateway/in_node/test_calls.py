@@ -22,6 +22,7 @@ from bankd.testing.in_process.world import Settings, config_of
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import GetDigest
 from tests.gateway.harness.calls import transfer_request
 from tests.gateway.in_node.callers import OPEN, Callers, balance_of, callers_of, callers_that_lose_their_leader
 from tests.node.scenarios import in_world
@@ -275,7 +276,7 @@ async def test_calls_that_are_left_at_the_end_learn_whether_they_may_have_taken_
         cancelled, forget = callers.begin(Method.TRANSFER, PAY)
         forget()
         written, _ = callers.begin(Method.TRANSFER, PAY)
-        read, _ = callers.begin(Method.GET_DIGEST, codec.encode_digest(10**6))
+        read, _ = callers.begin(Method.GET_DIGEST, codec.encode_request(GetDigest(10**6)))
         callers.calls.close()
         late, _ = callers.begin(Method.TRANSFER, PAY)
         assert cancelled == []
@@ -358,7 +359,7 @@ async def test_read_that_needs_no_quorum_passes_one_that_waits_for_it(world):  #
 async def test_pages_that_wait_keep_no_payment_out(world):
     await world.start()
     async with callers_of(world, await world.wait_leader()) as callers:
-        page = codec.encode_list_transfers(ListTransfers(limit=1000), "", AtLeast(10**6))
+        page = codec.encode_list_transfers(ListTransfers(limit=1000), AtLeast(10**6))
         waiting = [callers.begin(Method.LIST_TRANSFERS, page)[0] for _ in range(10)]
         paid = bank_pb2.TransferResponse.FromString(await callers.ask(Method.TRANSFER, PAY, timeout_s=2.0))
         assert paid.status == bank_pb2.COMMITTED_OK

@@ -24,6 +24,7 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import FLAG_HOPPED, FrameKind
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import GetDigest
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.world import NODES, run_world
 from tests.node.io.test_encryption import dial_tls, greet, secure
@@ -227,7 +228,7 @@ def test_client_with_the_name_of_a_node_takes_none_of_its_places(certificates, t
         follower = world.followers()[0]
         greedy = await connect(world, certificates, leader, names[follower])
         for _ in range(LIMITS.max_in_flight):
-            await greedy.send(Method.GET_DIGEST, codec.encode_digest(10**6))  # waits for its answer
+            await greedy.send(Method.GET_DIGEST, codec.encode_request(GetDigest(10**6)))  # waits for its answer
         assert decode_refusal((await greedy.receive()).body).reason == "OVERLOADED"
         operator = await connect(world, certificates, follower, TOKENS[Role.OPERATOR])
         assert await reason(operator, Method.UPGRADE_CLUSTER) == ""  # the follower forwards it

@@ -11,9 +11,10 @@ from bankd.client import BankClient
 from bankd.testing.in_process.client import client_environment
 from bankd.testing.in_process.scheduler import Process
 from bankd.testing.in_process.world import CLUSTER, address_of
-from bankd.wire.client_codec import encode_create_account, encode_digest
+from bankd.wire.client_codec import encode_create_account, encode_request
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import GetDigest
 from tests.in_process.harness.world import NODES, run_world
 from tests.node.admission.test_access import TOKENS, certificates, connect, pay, protect, reason, tokens, wait_version  # noqa: F401
 from tests.node.io.test_encryption import dial_tls, greet
@@ -107,7 +108,7 @@ def test_calls_without_a_pause_cannot_fill_the_disk(caplog):
         await world.start(NODES[0])
         caller = await world.connect(NODES[0])
         assert await greet(caller, Hello(PeerRole.CLIENT, CLUSTER)) == ""
-        for body, expected in ((b"\xff" * 5000, "REQUEST_MALFORMED"), (encode_digest(1), "")):
+        for body, expected in ((b"\xff" * 5000, "REQUEST_MALFORMED"), (encode_request(GetDigest(1)), "")):
             lines(caplog)
             for _ in range(100):
                 assert await reason(caller, Method.GET_DIGEST, body) == expected

@@ -16,6 +16,7 @@ from bankd.types import LINEARIZABLE, AtLeast, LegKind, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import GetDigest, TriggerSnapshot
 from bankd.wire.refusal_codec import decode_refusal
 from tests.in_process.harness.client import open_two
 from tests.in_process.harness.world import NODES
@@ -29,7 +30,9 @@ WAIT_S = 5
 
 
 def waiting_for(account, after, mode=LINEARIZABLE, wait_s=WAIT_S):
-    return Method.LIST_CHANGES, codec.encode_list_changes(str(after), account, 100, wait_s * 1000, mode)
+    return Method.LIST_CHANGES, codec.encode_list_changes(
+        ListChanges(None, account, 100), mode, str(after), wait_s * 1000
+    )
 
 
 async def amounts(caller):
@@ -116,7 +119,9 @@ async def test_expiry_on_an_idle_cluster_wakes_the_watches_that_ask_for_it_on_ev
     latest = world.node(leader).replica.ledger.applied_index
     watches = [await world.dial(node_id) for node_id in NODES]
     for watch, account in zip(watches, ("a", "b", None), strict=True):
-        body = codec.encode_list_changes(str(latest), account, 100, 30_000, LINEARIZABLE, ["expire"])
+        body = codec.encode_list_changes(
+            ListChanges(None, account, kinds=("expire",)), LINEARIZABLE, str(latest), 30_000
+        )
         await watch.send(Method.LIST_CHANGES, body)
     payments = await world.dial(leader)
     await payments.send(*waiting_for(None, latest, wait_s=30))
@@ -167,8 +172,8 @@ async def test_a_call_that_waits_is_answered_by_the_rights_that_its_caller_has_t
         (Role.READER, waiting_for(None, 0, wait_s=30), "UNAUTHENTICATED"),
         (Role.TELLER, (Method.GET_BALANCE, codec.encode_get_balance("a", AtLeast(index))), "UNAUTHENTICATED"),
         (Role.TELLER, (Method.GET_BALANCE, codec.encode_get_balance("none", AtLeast(index))), "UNAUTHENTICATED"),
-        (Role.OPERATOR, (Method.GET_DIGEST, codec.encode_digest(index)), "PERMISSION_DENIED"),
-        (Role.OPERATOR, (Method.TRIGGER_SNAPSHOT, codec.encode_snapshot_trigger(index)), "PERMISSION_DENIED"),
+        (Role.OPERATOR, (Method.GET_DIGEST, codec.encode_request(GetDigest(index))), "PERMISSION_DENIED"),
+        (Role.OPERATOR, (Method.TRIGGER_SNAPSHOT, codec.encode_request(TriggerSnapshot(index))), "PERMISSION_DENIED"),
         (Role.OPERATOR, waiting_for(None, 0, wait_s=30), ""),
     ]
     callers = [await connect(world, certificates, NODES[0], TOKENS[role]) for role, _, _ in calls]

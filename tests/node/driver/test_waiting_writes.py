@@ -3,11 +3,11 @@
 import trio
 
 from bankd.errors import Code
-from bankd.node.driver.calls import ANSWER_BYTES
 from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.requests import STALL_S
 from bankd.types import AtLeast, Bounded, Linearizable, Stale
 from bankd.wire import client_codec as codec
+from bankd.wire.call_table import ANSWER_BYTES
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal

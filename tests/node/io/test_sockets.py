@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from bankd.config.settings import ClusterSection, LimitsSection, ListenSection, NodeSection, RaftSection
+from bankd.core.ledger.queries import ListAccounts
 from bankd.demo.local_cluster import free_ports
 from bankd.node.io.environment import system_environment
 from bankd.node.io.replies import CONGESTED_BYTES
@@ -25,7 +26,7 @@ N1 = "n1"
 ACCOUNTS = 1000
 PAGES = 150  # of about 170 KB each: three times what a connection may leave unread
 WAIT_S = 30  # a bound for a broken test, not a measure
-PAGE = codec.encode_list_accounts("", ACCOUNTS, False, LINEARIZABLE)
+PAGE = codec.encode_read(ListAccounts("", ACCOUNTS, False), LINEARIZABLE)
 GET = codec.encode_get_balance("a", LINEARIZABLE)
 
 

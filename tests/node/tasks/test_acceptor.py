@@ -6,7 +6,6 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import HandshakeRefused
-from bankd.node.driver.calls import ANSWER_BYTES
 from bankd.node.io.replies import CONGESTED_BYTES
 from bankd.node.tasks.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.process.descriptors import connection_limits
@@ -14,9 +13,11 @@ from bankd.process.logging_setup import LINES_PER_SECOND_MAX, TEXT_CHARS_MAX
 from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
+from bankd.wire.call_table import ANSWER_BYTES
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import GetDigest
 from tests.in_process.harness.world import NODES, run_world
 from tests.node.scenarios import in_world
 
@@ -24,7 +25,7 @@ OPEN_FILES_MAX = 128
 ROOM = connection_limits(OPEN_FILES_MAX, peers=len(NODES) - 1)
 CALLS_MAX = CONGESTED_BYTES // ANSWER_BYTES + 100  # more than a connection may have in progress
 N1, N2 = NODES[:2]
-FAR = codec.encode_digest(LogIndex(10**6))  # a digest at this index waits for its answer
+FAR = codec.encode_request(GetDigest(LogIndex(10**6)))  # a digest at this index waits for its answer
 
 
 async def connect_silently(world, node_id, count):

@@ -4,6 +4,7 @@ from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import TransferLeadership
 from bankd.wire.refusal_codec import decode_refusal
 from tests.node.scenarios import in_world
 
@@ -49,7 +50,7 @@ async def test_hand_over_that_a_client_waits_for_is_answered_before_the_end(worl
     committer = world.hosts[target].committer
     committer.hang()  # so that it takes a while
     caller = await world.dial(leader)
-    asked = await caller.send(Method.TRANSFER_LEADERSHIP, codec.encode_transfer_leadership(target))
+    asked = await caller.send(Method.TRANSFER_LEADERSHIP, codec.encode_request(TransferLeadership(target)))
     await world.pause()
     world.hosts[leader].shutdown.set()
     assert (await caller.receive()).kind is FrameKind.GOAWAY

@@ -18,6 +18,7 @@ import attrs
 
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import (
+    PAGE_RECORDS_MAX,
     Change,
     ChangePosition,
     ChangesPage,
@@ -27,7 +28,7 @@ from bankd.core.ledger.queries import (
     Position,
     TransfersPage,
 )
-from bankd.core.ledger.reads.history import PAGE_RECORDS_MAX, History
+from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import AccountId, LogIndex

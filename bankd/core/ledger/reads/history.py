@@ -18,14 +18,13 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import PageRead, PageWanted
-from bankd.core.ledger.queries import ListChanges, ListTransfers, NotFound, Position, TransfersPage
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListChanges, ListTransfers, NotFound, Position, TransfersPage
 from bankd.core.ledger.reads.conditions import exact_value, reasons_of, tests_values, values_match
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
-PAGE_RECORDS_MAX: Final = 1000
 ROWS_READ_MAX: Final = 100_000  # for one page
 VALUES_READ_MAX: Final = 5_000  # the same if optional columns are compared, which takes twenty times as long
 

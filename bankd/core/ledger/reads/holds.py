@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from bankd.core.ledger.commands import HoldRecord, TransferRecord, expiry_ns, is_due
-from bankd.core.ledger.queries import HoldFound, HoldsPage, ListHolds, NotFound
-from bankd.core.ledger.state.accounts import PAGE_RECORDS_MAX, Accounts
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, HoldFound, HoldsPage, ListHolds, NotFound
+from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
 from bankd.core.ledger.state.holds import Holds
 from bankd.core.ledger.state.transfers import Transfers

@@ -26,7 +26,7 @@ import attrs
 
 from bankd.core.labels import has_labels
 from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.queries import AccountsPage, BalanceFound, ListAccounts, selected_prefixes
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, BalanceFound, ListAccounts, selected_prefixes
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, Settings
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-PAGE_RECORDS_MAX: Final = 1000
 IDS_READ_MAX: Final = 5_000  # for a page that skips accounts: those that lack a label, or were opened after its moment
 
 # An amount is at least 1. So no debit leaves the greatest balance, and no credit the least.

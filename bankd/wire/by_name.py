@@ -1,0 +1,151 @@
+"""Convert between a value and a protobuf message whose fields are called like its attributes.
+
+The annotation of an attribute and the descriptor of its field say how it is converted:
+
+| attribute | field |
+|---|---|
+| another value | another message, converted in the same way |
+| `tuple[X, ...]` | repeated |
+| `X | None` | absent for None. If the field cannot be absent, 0 or an empty text stands for None |
+| `int` | a string of decimal digits, for sums that can pass 64 bits. It is empty for the attribute's default |
+| packed labels, or a tuple of pairs | a map |
+
+All else is passed as it is. Attributes without a field keep their defaults. The fields are paired only once, so a
+conversion is about as fast as one that is written by hand.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from functools import cache, partial
+from operator import attrgetter
+from types import MappingProxyType, NoneType
+from typing import Any, Final, Generic, NamedTuple, TypeVar, get_args
+
+import attrs
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.errors import ProtocolError
+
+M = TypeVar("M", bound=Message)
+V = TypeVar("V")
+
+NOTHING: Final[Mapping[Any, Any]] = MappingProxyType({})
+_DECIMAL: Final = r"-?[0-9]{1,40}"
+
+
+class Conversion(NamedTuple):
+    """How one part of a value goes into a message, and comes back. None leaves it as it is."""
+
+    write: Callable[[Any], Any] | None = None
+    read: Callable[[Any], Any] | None = None
+
+
+class Converter(Generic[V, M]):
+    """Converts between one class of values and one class of messages.
+
+    `renamed` has the field of each attribute that is called differently. `by_hand` has the conversions of inner
+    messages that do not follow the rules above, by their classes.
+    """
+
+    def __init__(
+        self,
+        value_class: type[V],
+        message_class: type[M],
+        renamed: Mapping[str, str] = NOTHING,
+        by_hand: Mapping[type, Conversion] = NOTHING,
+    ) -> None:
+        self._value_class = value_class
+        self.message_class = message_class
+        self._writers: dict[str, Callable[[V], Any]] = {}  # by field
+        self._readers: dict[str, Callable[[M], Any]] = {}  # by attribute
+        fields: Mapping[str, Any] = message_class.DESCRIPTOR.fields_by_name
+        for attribute in attrs.fields(value_class):  # type: ignore[arg-type]
+            if (field := fields.get(renamed.get(attribute.name, attribute.name))) is not None:
+                self._writers[field.name], self._readers[attribute.name] = _pair(attribute, field, by_hand)
+        self.other_fields = fields.keys() - self._writers.keys()  # of the message, without an attribute
+
+    def to_message(self, value: V, **given: Any) -> M:
+        """Make the message. `given` has the fields that no attribute has, and any that the caller converts itself."""
+        assert given.keys() >= self.other_fields, f"{self.message_class.__name__} lacks some of {self.other_fields}"
+        for name, write in self._writers.items():
+            if name not in given:
+                given[name] = write(value)
+        return self.message_class(**given)
+
+    def to_value(self, message: M, **given: Any) -> V:
+        """Make the value. `given` has the attributes that the caller converts itself. Raises ProtocolError."""
+        for name, read in self._readers.items():
+            if name not in given:
+                given[name] = read(message)
+        return self._value_class(**given)
+
+
+_plain_converter: Final[Callable[[type, type], Converter[Any, Any]]] = cache(Converter)
+
+
+def to_message(message_class: type[M], value: object, **given: Any) -> M:
+    message: M = _plain_converter(type(value), message_class).to_message(value, **given)
+    return message
+
+
+def to_value(value_class: type[V], message: Message, **given: Any) -> V:
+    value: V = _plain_converter(value_class, type(message)).to_value(message, **given)
+    return value
+
+
+def _pair(
+    attribute: "attrs.Attribute[Any]", field: FieldDescriptor, by_hand: Mapping[type, Conversion]
+) -> tuple[Callable[[Any], Any], Callable[[Any], Any]]:
+    """Return the function that makes the field from a value, and the one that makes the attribute from a message."""
+    is_optional = NoneType in get_args(attribute.type)
+    kind = get_args(attribute.type)[0] if is_optional else attribute.type
+    write, read = _conversion(kind, attribute.default, field, by_hand)
+    of_value, of_message = attrgetter(attribute.name), attrgetter(field.name)
+
+    def write_field(value: Any) -> Any:
+        part = of_value(value)
+        return part if write is None or part is None else write(part)
+
+    def read_field(message: Any) -> Any:
+        part = of_message(message)
+        if is_optional and not (message.HasField(field.name) if field.has_presence else part):
+            return None
+        return part if read is None else read(part)
+
+    return write_field if write else of_value, read_field if read or is_optional else of_message
+
+
+def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Mapping[type, Conversion]) -> Conversion:
+    inner = field.message_type
+    if inner is not None and inner.GetOptions().map_entry:
+        if kind is str:
+            return Conversion(unpack_labels, pack_labels)
+        return Conversion(dict, lambda pairs: tuple(sorted(pairs.items())))
+    if kind is int and field.type == field.TYPE_STRING:
+        return Conversion(lambda number: "" if number == default else str(number), partial(_read_decimal, default))
+    if not field.is_repeated:
+        return _of_message(kind, inner, by_hand)
+    write, read = _of_message(next(iter(get_args(kind)), None), inner, by_hand)
+    if write is None or read is None:
+        return Conversion(None, tuple)
+    return Conversion(partial(map, write), lambda items: tuple(map(read, items)))
+
+
+def _of_message(kind: Any, descriptor: Any, by_hand: Mapping[type, Conversion]) -> Conversion:
+    if descriptor is None:
+        return Conversion()
+    if (message_class := GetMessageClass(descriptor)) in by_hand or not attrs.has(kind):
+        return by_hand.get(message_class, Conversion())
+    converter = Converter(kind, message_class, by_hand=by_hand)
+    return Conversion(converter.to_message, converter.to_value)
+
+
+def _read_decimal(default: object, digits: str) -> int:
+    if not digits and isinstance(default, int):
+        return default
+    if not re.fullmatch(_DECIMAL, digits):
+        raise ProtocolError("a sum that is not a number")
+    return int(digits)
