@@ -39,6 +39,7 @@ from bankd.storage.files.identity import META_BYTES_MAX, MetaFound, inspect_meta
 from bankd.storage.install_data_dir import read_identity
 from bankd.storage.log.segment import MAGIC, sequence_in
 from bankd.storage.snapshots.format import MAGIC as SNAPSHOT_MAGIC
+from bankd.storage.snapshots.format import place_in_log
 from bankd.types import ClusterId, LogIndex
 
 _HEADINGS: Final = ("SEG", "OFFSET", "BATCH", "INDEX", "TERM", "TYPE", "BYTES", "HOLDS")
@@ -129,7 +130,10 @@ def _segments(path: Path) -> list[Path]:
 def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content: str, one: str) -> list[Path]:
     """The files with this suffix in a directory, or in that subdirectory of a data directory."""
     directory = path / subdirectory if is_directory(path / subdirectory) else path
-    found = [directory / name for name in list_names(directory) if name.endswith(suffixes)]
+    names = [name for name in list_names(directory) if name.endswith(suffixes) and not name.startswith(".")]
+    if directory.name == subdirectory:  # A node ignores other names there. In a folder of backups any name will do.
+        names = [name for name in names if sequence_in(name) is not None or place_in_log(name) is not None]
+    found = [directory / name for name in names]
     if not found:
         raise FileUnusable(
             f"{path} holds no {content}: there is no file that ends in {' or '.join(suffixes)} "

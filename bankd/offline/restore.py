@@ -38,7 +38,7 @@ from bankd.snapshot.history_reads import Readers
 from bankd.snapshot.start import begin_log_after, cluster_id_of, wal_options
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT
 from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import create_data_dir
 from bankd.storage.log.wal import Wal, WalOptions
@@ -164,7 +164,8 @@ def create_with_state(
 
 def _segments_in(directories: Iterable[Path]) -> list[Path]:
     """Return the segments of the id index that a node has made. A start uses those that fit its history files."""
-    return [path for directory in directories for path in sorted(directory.glob(f"*{IDS_SUFFIX}"))]
+    found = [path for directory in directories for path in sorted(directory.glob(f"*{IDS_SUFFIX}"))]
+    return [path for path in found if INDEX_SEGMENT.fullmatch(path.name)]
 
 
 def base_index_after(index: LogIndex) -> LogIndex:

@@ -32,22 +32,21 @@ from bankd.storage.files.file_names import (
     DAMAGED_SUFFIX,
     FORMER,
     HISTORY,
-    IDS_SUFFIX,
+    INDEX_SEGMENT,
     LOCK,
     META,
     META_RESTORING,
     NEXT,
     PEERS,
     REFILL,
-    SEGMENT_SUFFIX,
-    SNAPSHOT_SUFFIXES,
     SNAPSHOTS,
     TEMPORARY_SUFFIX,
     WAL,
 )
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import shared_lock
-from bankd.storage.log.segment import Owner
+from bankd.storage.log.segment import Owner, sequence_in
+from bankd.storage.snapshots.format import place_in_log
 from bankd.types import LogIndex
 
 
@@ -81,7 +80,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
     """The same, with the replayed ledger. Raises as `run` does."""
     meta = check_meta(data_dir)
     identity, owner = meta.content, None if meta.content is None else Owner.of(meta.content)
-    segments, snapshot_files = _files(data_dir / WAL, SEGMENT_SUFFIX), _files(data_dir / SNAPSHOTS, SNAPSHOT_SUFFIXES)
+    segments, snapshot_files = _files(data_dir / WAL, sequence_in), _files(data_dir / SNAPSHOTS, place_in_log)
     # The log is read, and then replayed.
     total_bytes = sum(path.stat().st_size for path in (*segments, *segments, *snapshot_files))
     with Progress(sys.stderr, total_bytes, in_bytes=True) as progress:
@@ -141,9 +140,10 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
     return report, replay
 
 
-def _files(directory: Path, suffix: str | tuple[str, ...]) -> list[Path]:
+def _files(directory: Path, read_name: Callable[[str], object]) -> list[Path]:
+    """The files whose names `read_name` understands. A node ignores all others."""
     names = list_names(directory) if directory.is_dir() else []
-    return [directory / name for name in names if name.endswith(suffix)]
+    return [directory / name for name in names if read_name(name) is not None]
 
 
 def _check_snapshots(paths: Sequence[Path], identity: Identity | None, progress: Progress) -> list[SnapshotCheck]:
@@ -232,7 +232,7 @@ def _why_not(path: Path, data_dir: Path) -> str:
     below = path.relative_to(data_dir).parts[0]
     if path.name == LOCK or path.suffix == TEMPORARY_SUFFIX or below == NEXT:
         return NOT_READ_BACK
-    if path.suffix == IDS_SUFFIX and below == HISTORY:
+    if INDEX_SEGMENT.fullmatch(path.name) and below == HISTORY:
         return NOT_READ_BACK  # a start makes it again, if it is not sound
     directories = (data_dir / WAL, data_dir / SNAPSHOTS, data_dir / HISTORY)
     is_damaged = path.parent in directories and path.suffix == DAMAGED_SUFFIX

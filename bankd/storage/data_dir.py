@@ -22,12 +22,13 @@ from pathlib import Path
 
 from bankd.errors import DataDirForeign, DataDirUnusable, DiskFailed, MustJoin
 from bankd.storage.files.disk import Disk, DiskLock, OsDisk
-from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
+from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
 from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.install_data_dir import finish_replacement, read_identity
 from bankd.storage.log.wal import Wal, WalOptions
+from bankd.storage.snapshots.format import place_in_log
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 __all__ = ["DataDir", "Identity"]
@@ -136,9 +137,7 @@ def _require_not_restoring(disk: Disk, path: Path) -> None:
 
 def _require_no_remains(disk: Disk, path: Path) -> None:
     """Refuse snapshots without META. `Wal.create` refuses a log without META."""
-    if SNAPSHOTS in disk.listdir(path) and any(
-        name.endswith(SNAPSHOT_SUFFIXES) for name in disk.listdir(path / SNAPSHOTS)
-    ):
+    if SNAPSHOTS in disk.listdir(path) and any(map(place_in_log, disk.listdir(path / SNAPSHOTS))):
         raise DataDirUnusable(
             f"the data directory {path} holds snapshots, but no META: a part of it is missing "
             "(put back META and wal/, or move it away; `bankd restore` makes a new cluster of such a snapshot)"

@@ -227,15 +227,6 @@ WRONGS = [
         ],
     ),
     (
-        "a name that is none",
-        lambda wal: (wal / "copy.wal").write_bytes(b""),
-        [
-            "wal/copy.wal at byte 0: expected a name of the form <sequence>-<first index>.wal",
-            "wal/copy.wal at byte 0: expected a segment header of 512 bytes, not 0",
-            f"wal/{NAMES[2]} at byte 1536: expected a seal: copy.wal follows",
-        ],
-    ),
-    (
         "a segment that was cut",
         lambda wal: os.truncate(wal / NAMES[0], 1536),
         [

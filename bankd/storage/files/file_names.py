@@ -1,5 +1,10 @@
-"""The names of the files and folders in a data directory. data_dir.py says what they are for."""
+"""The names of the files and folders in a data directory. data_dir.py says what they are for.
 
+Other programs leave files there, too: "._NAME" on macOS, "NAME (conflicted copy).wal", an operator's notes. A node
+reads and deletes only files whose whole name is of a form that it writes, and leaves all others alone.
+"""
+
+import re
 from typing import Final
 
 LOCK: Final = "LOCK"
@@ -13,6 +18,12 @@ SNAPSHOTS: Final = "snap"
 HISTORY: Final = "hist"
 NEXT: Final = "next"
 FORMER: Final = "former-"  # followed by the id of the former cluster
+
+LOG_SEGMENT: Final = re.compile(r"([0-9]{10})-([0-9]{20})\.wal")  # sequence, first index
+SNAPSHOT: Final = re.compile(r"([0-9]{20})-([0-9]{20})\.(snap|state)")  # index, term
+INDEX_SEGMENT: Final = re.compile(r"[0-9]{10}-[0-9]{10}\.(rows|requests|references)\.ids")
+# A file in SNAPSHOTS or HISTORY that is being written.
+DRAFT: Final = re.compile(rf"((writing|receiving|copying|indexing|merging)(-[a-z]+)?|{INDEX_SEGMENT.pattern})\.tmp")
 
 SEGMENT_SUFFIX: Final = ".wal"
 SNAPSHOT_SUFFIX: Final = ".snap"

@@ -25,7 +25,7 @@ from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, DiskFile, Readable
-from bankd.storage.files.file_names import DAMAGED_SUFFIX, IDS_SUFFIX, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
+from bankd.storage.files.file_names import DAMAGED_SUFFIX, DRAFT, INDEX_SEGMENT, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
 from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
 from bankd.storage.history.format import content_hash, content_id_in, file_name
@@ -56,7 +56,7 @@ class HistoryStore:
         disk.fsync_dir(directory.parent)  # the process that made the names may have been killed before this
         disk.fsync_dir(directory)
         for name in disk.listdir(directory):
-            if name.endswith(TEMPORARY_SUFFIX):
+            if DRAFT.fullmatch(name):
                 disk.unlink(directory / name)
             elif content_id_in(name) is not None:
                 file = disk.open(directory / name)
@@ -76,6 +76,7 @@ class HistoryStore:
 
         Finish a history file with `add`, and any other file with its `publish`.
         """
+        assert DRAFT.fullmatch(name + TEMPORARY_SUFFIX), f"a start would not remove {name}"
         if self.directory.name not in self._disk.listdir(self.directory.parent):
             self._disk.mkdir(self.directory)
             self._disk.fsync_dir(self.directory.parent)
@@ -183,7 +184,7 @@ class HistoryStore:
 
     def segment_names(self, *, of_references: bool = False) -> list[str]:
         """List the segments of the id index, or those of the index by reference."""
-        names = [name for name in self._names() if name.endswith(IDS_SUFFIX)]
+        names = [name for name in self._names() if INDEX_SEGMENT.fullmatch(name)]
         return [name for name in names if name.endswith(REFERENCES_SUFFIX) == of_references]
 
     def _names(self) -> list[str]:

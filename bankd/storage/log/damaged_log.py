@@ -36,7 +36,7 @@ from bankd.core.raft.messages import HardState
 from bankd.errors import LogDamaged
 from bankd.pb import storage_pb2
 from bankd.storage.files.disk import Disk
-from bankd.storage.files.file_names import DAMAGED_SUFFIX, REFILL, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
+from bankd.storage.files.file_names import DAMAGED_SUFFIX, LOG_SEGMENT, REFILL, SNAPSHOT, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file, require_format
 from bankd.storage.files.identity import Identity
 from bankd.storage.log.recovery import segment_names
@@ -198,7 +198,7 @@ def _finish(
 ) -> None:
     if refill.state_is_void and SNAPSHOTS in disk.listdir(directory):
         snapshots = directory / SNAPSHOTS
-        names = [name for name in disk.listdir(snapshots) if name.endswith(SNAPSHOT_SUFFIXES)]
+        names = [name for name in disk.listdir(snapshots) if SNAPSHOT.fullmatch(name)]
         _rename_all(disk, snapshots, names)
     _rename_all(disk, directory / WAL, segment_names(disk, directory / WAL))
     create_log(disk, directory / WAL, identity, options, sequence=refill.first_sequence, hard_state=hard_state)
@@ -210,11 +210,16 @@ def _rename_all(disk: Disk, directory: Path, names: list[str]) -> None:
     disk.fsync_dir(directory)
 
 
+def _was_set_aside(name: str) -> bool:
+    before = name.removesuffix(DAMAGED_SUFFIX)
+    return before != name and bool(LOG_SEGMENT.fullmatch(before) or SNAPSHOT.fullmatch(before))
+
+
 def _delete_earlier(disk: Disk, directory: Path) -> None:
     for below in (directory / WAL, directory / SNAPSHOTS):
         if below.name not in disk.listdir(directory):
             continue
-        earlier = [name for name in disk.listdir(below) if name.endswith(DAMAGED_SUFFIX)]
+        earlier = [name for name in disk.listdir(below) if _was_set_aside(name)]
         for name in earlier:
             disk.unlink(below / name)
         if earlier:

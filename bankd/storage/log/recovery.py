@@ -29,7 +29,6 @@ import attrs
 from bankd.core.raft.messages import Entry, HardState
 from bankd.errors import DataDirForeign
 from bankd.storage.files.disk import Disk
-from bankd.storage.files.file_names import SEGMENT_SUFFIX
 from bankd.storage.files.identity import Identity
 from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
 from bankd.storage.log.scan import Corruption, Sound, TornWrite, first_place, first_place_without_header, is_zero, scan
@@ -176,9 +175,7 @@ class LogReader:
 
     def check_name(self, path: Path) -> None:
         sequence = sequence_in(path.name)
-        if sequence is None:
-            self.damaged(path, 0, "a name of the form <sequence>-<first index>.wal")
-            return
+        assert sequence is not None, f"{path.name} is not a segment"
         if self.last_sequence and sequence != self.last_sequence + 1:
             self.damaged(path, 0, f"segment {self.last_sequence + 1}, not {sequence}")
         elif not self.last_sequence and sequence > 1:  # the earlier segments were deleted
@@ -334,4 +331,4 @@ def read_file(disk: Disk, path: Path) -> bytes:
 
 def segment_names(disk: Disk, directory: Path) -> list[str]:
     """Return the names of all segments, in order of sequence."""
-    return [name for name in disk.listdir(directory) if name.endswith(SEGMENT_SUFFIX)]
+    return [name for name in disk.listdir(directory) if sequence_in(name) is not None]

@@ -19,7 +19,6 @@ preallocated, in steps. A file left over by an earlier run is used again, but ev
 so no stale batch can ever be read.
 """
 
-import re
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -32,6 +31,7 @@ from fastcrc.crc32 import iscsi as crc32c
 from bankd.core.raft.messages import HardState
 from bankd.errors import LogDamaged
 from bankd.storage.files.disk import Disk, DiskFile
+from bankd.storage.files.file_names import LOG_SEGMENT
 from bankd.storage.files.framed_file import require_format
 from bankd.storage.files.identity import Identity
 from bankd.storage.log.records import SECTOR_BYTES, Place, encode_batch
@@ -42,7 +42,6 @@ VERSION: Final = 2  # version 1 had batches with a trailer instead of edges, and
 MAGIC: Final = b"BANKWAL\n"
 _HEADER: Final = struct.Struct("<8sIQQQQQQQIH")
 _CRC: Final = struct.Struct("<I")
-_NAME: Final = re.compile(r"(\d{10})-(\d{20})\.wal")
 
 
 @attrs.frozen
@@ -86,13 +85,13 @@ def damaged(path: Path, offset: int, expected: str) -> LogDamaged:
 
 def sequence_in(name: str) -> int | None:
     """Return the sequence number in a segment's name, or None if it is not the name of a segment."""
-    match = _NAME.fullmatch(name)
+    match = LOG_SEGMENT.fullmatch(name)
     return None if match is None else int(match[1])
 
 
 def first_index_of(name: str) -> LogIndex:
     """Return the log's next index when the segment of that name was begun."""
-    match = _NAME.fullmatch(name)
+    match = LOG_SEGMENT.fullmatch(name)
     assert match is not None, f"{name} is not a segment"
     return LogIndex(int(match[2]))
 

@@ -37,7 +37,6 @@ A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digit
 """
 
 import hashlib
-import re
 import struct
 from pathlib import Path
 from typing import Final
@@ -50,7 +49,7 @@ from bankd.core.ledger.filed import HistoryFile, RowKind, of_kind
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, FILED_REQUESTS_SINCE, HISTORY_SINCE
 from bankd.errors import DataDirForeign
 from bankd.storage.files.damage import damaged
-from bankd.storage.files.file_names import SNAPSHOT_SUFFIX, SNAPSHOT_SUFFIXES, STATE_SUFFIX
+from bankd.storage.files.file_names import SNAPSHOT, SNAPSHOT_SUFFIX, STATE_SUFFIX
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
 CHUNK_BYTES: Final = 1 << 20  # of content, where a node cuts; this bounds the time and the memory that one step takes
@@ -354,14 +353,11 @@ def _crc_is_right(data: bytes) -> bool:
     return bool(crc == crc32c(data[: -_CRC.size]))
 
 
-_NAME: Final = re.compile(rf"(\d{{20}})-(\d{{20}})({'|'.join(map(re.escape, SNAPSHOT_SUFFIXES))})", re.ASCII)
-
-
 def file_name(index: LogIndex, term: Term, cluster_version: int = CLUSTER_VERSION_FIRST) -> str:
     return f"{index:020}-{term:020}{STATE_SUFFIX if cluster_version >= HISTORY_SINCE else SNAPSHOT_SUFFIX}"
 
 
 def place_in_log(name: str) -> tuple[LogIndex, Term] | None:
     """Return the index and the term in a snapshot's name, or None if it is not the name of a snapshot."""
-    match = _NAME.fullmatch(name)
+    match = SNAPSHOT.fullmatch(name)
     return None if match is None else (LogIndex(int(match[1])), Term(int(match[2])))

@@ -29,7 +29,7 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import DataDirForeign, DiskFailed
 from bankd.storage.files.damage import SnapshotDamaged, damaged
 from bankd.storage.files.disk import Disk
-from bankd.storage.files.file_names import HISTORY, SNAPSHOT_SUFFIXES, TEMPORARY_SUFFIX
+from bankd.storage.files.file_names import DRAFT, HISTORY, TEMPORARY_SUFFIX
 from bankd.storage.files.pending_file import PendingFile, require_room
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.install_data_dir import refuse_older_programs
@@ -116,9 +116,9 @@ class SnapshotStore:
         disk.fsync_dir(directory.parent)
         disk.fsync_dir(directory)
         for name in disk.listdir(directory):
-            if name.endswith(TEMPORARY_SUFFIX):
+            if DRAFT.fullmatch(name):
                 disk.unlink(directory / name)
-            elif name.endswith(SNAPSHOT_SUFFIXES):
+            elif place_in_log(name) is not None:
                 store._list(name)
         return store
 
@@ -238,8 +238,6 @@ class SnapshotStore:
     def _list(self, name: str) -> None:
         path = self._directory / name
         try:
-            if place_in_log(name) is None:
-                raise damaged(path, 0, "a name of the form <index>-<term>.snap")
             reader = self._open(path)
             reader.close()
             header = reader.header

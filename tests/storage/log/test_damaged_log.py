@@ -163,7 +163,7 @@ def test_log_without_segments_is_replaced_by_an_empty_one(left):
     found, recovered = start(disk)
     assert found is not None
     assert (recovered.hard_state, recovered.entries) == (VOTED, ())
-    assert evidence(disk) == left
+    assert (evidence(disk), left.items() <= disk.copy().items()) == ({}, True)
 
 
 @pytest.mark.parametrize("reason", ["x" * 5000, "\N{EURO SIGN}" * 5000, "of a path that is not text: \udcff"])

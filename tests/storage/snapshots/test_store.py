@@ -86,9 +86,7 @@ def test_files_of_others_are_left_alone():
     disk = disk_with(5, 9)
     disk.restore(disk.copy() | {SNAP / "README": b"hands off", SNAP / "backup.snap": b"mine"})
     store = open_store(disk)
-    assert [(bad.name, bad.reason) for bad in store.damaged] == [
-        ("backup.snap", "snap/backup.snap at byte 0: expected a name of the form <index>-<term>.snap")
-    ]
+    assert store.damaged == ()
     save(store, 12)
     assert names(disk) == [name_of(9), name_of(12), "README", "backup.snap"]
 
