@@ -296,7 +296,9 @@ def _log_opened(config: Config, opened: Opened) -> None:
         log.error("refilling node=%s why=%r", config.node.id, opened.refill.reason)
     for damaged in opened.store.damaged:
         log.error("snapshot_damaged file=%s why=%r", damaged.name, damaged.reason)
-    if files := opened.indexer.files_read:
+    if (files := opened.indexer.files_read) and opened.is_first_start_after_restore:  # A backup has no index.
+        log.info("id_index_made history_files=%d", files)
+    elif files:
         why = "their part of the id index was missing or damaged, and the node has made it again"
         log.warning("id_index_damaged history_files=%d why=%r", files, why)
     if opened.peers.damage is not None:

@@ -18,9 +18,10 @@ reads and changes the disk.
 A process and a simulated node start by this same code: disk and randomness are passed in, and nothing is logged.
 """
 
+import errno
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -53,6 +54,7 @@ from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Report, Term, no_report
+from bankd.units import byte_size
 from bankd.wire.entries import decode_batch, decode_configuration, encode_batch_head, encode_configuration
 
 TICKS_PER_HEARTBEAT: Final = 2  # finer than a heartbeat, so that timeouts are not rounded to whole ones
@@ -61,6 +63,7 @@ SHORT_SEGMENT_BYTES_MAX: Final = 1 << 20  # about 1 ms of zeros while a commit w
 LOG_SHARE: Final = 0.5
 MIN_FREE_SHARE: Final = 10  # of the volume, one in so many, where storage.min_free is "auto"
 MIN_FREE_BYTES_MAX: Final = 2**30
+START_BYTES: Final = 2 * SHORT_SEGMENT_BYTES_MAX  # of room for a start: a short segment, and a few small files
 FIRST_TERM: Final = Term(1)
 
 
@@ -93,6 +96,11 @@ class Opened:
     def is_empty(self) -> bool:
         """Whether it holds no command, as in a new cluster."""
         return self.restored is None and all(entry.type is not EntryType.COMMANDS for entry in self.recovered.entries)
+
+    @property
+    def is_first_start_after_restore(self) -> bool:
+        """A restore counts as the first start of its log, which has no entry until a node has run on it."""
+        return self.restored is not None and self.recovered.starts.boots == 2 and not self.recovered.entries
 
     @property
     def refilling(self) -> int:
@@ -148,7 +156,7 @@ def open_disk(
         disk failed.
     """
     options = wal_options(config, new_u64)
-    with ExitStack() as undo:
+    with _saying_room_needed(config, disk), ExitStack() as undo:
         data_dir = _open_data_dir(config, disk, options, admission)
         undo.callback(data_dir.close)
         identity, peers = data_dir.identity, PeerStarts(disk, data_dir.path)
@@ -200,6 +208,25 @@ def open_disk(
         data_dir, wal, store, indexer, recovered, configuration, current, restored, refill, peers, min_free_bytes,
         version_max,
     )  # fmt: skip
+
+
+@contextmanager
+def _saying_room_needed(config: Config, disk: Disk) -> Iterator[None]:
+    """Add to the error of a start on a full disk how much room would help."""
+    try:
+        yield
+    except NodeError as error:
+        cause: BaseException = error
+        while cause.__cause__ is not None:
+            cause = cause.__cause__
+        if isinstance(cause, OSError) and cause.errno in (errno.ENOSPC, errno.EDQUOT):
+            path = Path(config.node.data_dir).absolute()
+            existing = next(one for one in (path, *path.parents) if one.exists())
+            for_writes = byte_size(START_BYTES + _min_free_bytes(config.storage, disk, existing))
+            error.args = (
+                f"{error}; the bank needs {byte_size(START_BYTES)} free to open, and {for_writes} to take writes",
+            )
+        raise
 
 
 def wal_options(config: Config, new_nonce: Callable[[], int]) -> WalOptions:

@@ -1,5 +1,8 @@
+import shutil
+
 import pytest
 
+from bankd.core.ledger.filed import FILE_ROWS
 from bankd.embedded import open_bank
 
 
@@ -10,3 +13,19 @@ def folder(tmp_path):
         bank.create_account("ann", initial_balance=100)
         bank.create_account("bob")
     return tmp_path / "bank"
+
+
+@pytest.fixture(scope="session")
+def _with_history(tmp_path_factory):
+    with open_bank(folder := tmp_path_factory.mktemp("with_history"), timeout_s=60) as bank:
+        bank.create_account("ann", initial_balance=100)
+        bank.create_account("bob")
+        bank.transfer_columns(["ann"] * FILE_ROWS, ["bob"] * FILE_ROWS, [10**6] * FILE_ROWS)
+        bank.cluster.snapshot()
+    return folder
+
+
+@pytest.fixture
+def folder_with_history(_with_history, tmp_path):
+    """The same with one history file, of refused transfers. It takes seconds to make."""
+    return shutil.copytree(_with_history, tmp_path / "with_history")

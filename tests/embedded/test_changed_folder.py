@@ -61,7 +61,7 @@ def wait_until_closed(bank):
 
 def fill_segments(bank, folder, count):
     while len(segments(folder)) < count:
-        bank.transfer_many([REFUSED] * 5000)
+        bank.transfer_many([REFUSED] * 1000)
 
 
 CHANGES = {
@@ -157,10 +157,8 @@ def test_deleted_snapshots_are_replaced_and_nothing_is_lost(folder, checks_often
 
 
 @pytest.mark.long
-def test_only_node_closes_once_it_has_lost_a_history_file_and_its_ids(folder, checks_often):
-    with open_bank(folder, timeout_s=60) as bank:
-        bank.transfer_many([REFUSED] * 270_000)
-        bank.cluster.snapshot()
+def test_only_node_closes_once_it_has_lost_a_history_file_and_its_ids(folder_with_history, checks_often):
+    with open_bank(folder := folder_with_history) as bank:
         [rows] = folder.glob("hist/*.rows")
         rows.unlink()
         time.sleep(0.1)

@@ -1,4 +1,4 @@
-"""Other programs leave files in the folder of a bank."""
+"""Other programs leave files in the folder of a bank, and a restored folder lacks some."""
 
 import logging
 import shutil
@@ -6,7 +6,6 @@ import shutil
 import pytest
 
 from bankd.cli import main
-from bankd.client import TransferRequest
 from bankd.embedded import open_bank
 from bankd.offline.verify import verify
 
@@ -28,23 +27,43 @@ def litter(folder):
     return set(folder.rglob("*")) - before
 
 
-def pay_and_take_a_snapshot(folder, refused=0):
+def pay_and_take_a_snapshot(folder):
     with open_bank(folder, timeout_s=60) as bank:
-        bank.transfer_many([TransferRequest("ann", "bob", 10**6)] * refused)
         bank.transfer("ann", "bob", 1)
         bank.cluster.snapshot()
         return bank.get_balance("bob").balance
 
 
-@pytest.mark.parametrize(
-    "rows", [0, pytest.param(270_000, marks=pytest.mark.long)], ids=["small", "with history files"]
-)
-def test_foreign_files_are_neither_damage_nor_deleted(folder, caplog, capsys, rows):
-    pay_and_take_a_snapshot(folder, rows)
-    (folder / "hist").mkdir(exist_ok=True)
-    foreign = litter(folder)
+def warnings(caplog):
+    return [record.message for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+def test_foreign_files_are_no_damage_to_verify_and_inspect(folder):
+    pay_and_take_a_snapshot(folder)
+    litter(folder)
     assert verify(folder).is_sound
     assert [main(["inspect", what, str(folder)]) for what in ("wal", "snapshot")] == [0, 0]
+
+
+@pytest.mark.parametrize("which", ["folder", pytest.param("folder_with_history", marks=pytest.mark.long)])
+def test_foreign_files_are_neither_damage_to_a_bank_nor_deleted(request, caplog, which):
+    pay_and_take_a_snapshot(folder := request.getfixturevalue(which))
+    (folder / "hist").mkdir(exist_ok=True)
+    foreign = litter(folder)
     assert [pay_and_take_a_snapshot(folder) for _ in range(2)] == [2, 3]
-    assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
+    assert warnings(caplog) == []
     assert foreign <= set(folder.rglob("*"))
+
+
+@pytest.mark.long
+def test_restored_bank_makes_its_index_without_a_warning(folder_with_history, tmp_path, caplog):
+    for index in folder_with_history.glob("hist/*.ids"):  # A backup has none.
+        index.unlink()
+    (copy := tmp_path / "copy").mkdir()
+    assert main(["restore", str(max(folder_with_history.glob("snap/*"))), str(copy)]) == 0
+    open_bank(copy).close()
+    assert warnings(caplog) == []
+    for index in copy.glob("hist/*.ids"):
+        index.unlink()
+    open_bank(copy).close()
+    assert [warning.split()[0] for warning in warnings(caplog)] == ["id_index_damaged"]

@@ -234,9 +234,10 @@ def test_snapshot_that_the_log_does_not_lead_to_is_damage(bank, change, expected
 
 
 def test_snapshot_under_another_name_is_damage(bank):
-    (bank / "snap" / NEWER).rename(bank / "snap" / "copy.snap")
+    name = f"{7:020}-{3:020}.snap"
+    (bank / "snap" / NEWER).rename(bank / "snap" / name)
     assert verify(bank).damages == [
-        Finding("snap/copy.snap", 0, f"expected snapshot copy.snap, not {NEWER} under another name")
+        Finding(f"snap/{name}", 0, f"expected snapshot {name}, not {NEWER} under another name")
     ]
 
 
