@@ -40,14 +40,18 @@ def json_result(cls: _Class) -> _Class:
 
 
 def short_repr(self: Any) -> str:
-    """Return the repr of a value without the fields that are unknown, are empty texts, or have their defaults."""
-    values = [(field, getattr(self, field.name)) for field in attrs.fields(type(self)) if field.repr]
-    shown = [
-        f"{field.name}={f'{type(value).__name__}.{value.name}' if isinstance(value, Enum) else repr(value)}"
-        for field, value in values
-        if not any(type(value) is type(nothing) and value == nothing for nothing in (None, "", field.default))
-    ]
-    return f"{type(self).__name__}({', '.join(shown)})"
+    """Return the repr of a value: its first field, and the others unless they are None, empty texts or defaults."""
+    first, *others = [(field, getattr(self, field.name)) for field in attrs.fields(type(self)) if field.repr]
+    shown = [(field, value) for field, value in others if not _says_nothing(value, field.default)]
+    return f"{type(self).__name__}({', '.join(f'{field.name}={_repr(value)}' for field, value in [first, *shown])})"
+
+
+def _says_nothing(value: object, default: object) -> bool:
+    return any(type(value) is type(nothing) and value == nothing for nothing in (None, "", default))
+
+
+def _repr(value: object) -> str:
+    return f"{type(value).__name__}.{value.name}" if isinstance(value, Enum) else repr(value)
 
 
 def _set_state(self: Any, state: dict[str, Any]) -> None:

@@ -16,6 +16,7 @@ TABLE = [
     (errors.InvalidArgument, Exit.USAGE),
     (errors.NotATransfer, Exit.USAGE),
     (errors.AccountNotFound, Exit.NOT_FOUND),
+    (errors.TransferNotFound, Exit.NOT_FOUND),
     (errors.HoldNotFound, Exit.NOT_FOUND),
     (errors.SnapshotNotFound, Exit.NOT_FOUND),
     (errors.NotAllowed, Exit.NOT_ALLOWED),

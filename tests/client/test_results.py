@@ -182,4 +182,5 @@ def test_repr_has_only_the_fields_that_say_something(bank):
     )
     assert "error=InsufficientFunds('ann had 0, " in repr(bank.try_transfer("ann", "bob", 1))
     assert repr(bank.get_account("ann")).startswith("Account(account='ann', balance=0, initial_balance=100, ")
+    assert repr(bank.list_currencies()[0]) == "Currency(code='', exponent=2, is_default=True)"
     assert "floor" not in repr(bank.get_account("ann")) + repr(bank.trial_balance())
