@@ -75,6 +75,9 @@ async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
     report.end(total, verdict)
     if load.interrupted:
         raise KeyboardInterrupt
+    if total.errors and not total.ops:
+        printer.warn(f"all {total.errors} transfers failed, so nothing was measured")
+        return Exit.UNHEALTHY
     return Exit.UNHEALTHY if verdict is not None and not verdict.passed else Exit.OK
 
 

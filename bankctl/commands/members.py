@@ -19,6 +19,7 @@ from bankctl.printing.output import Record
 from bankd.cluster_view import ClusterView, NodeView
 from bankd.commandline.terminal import MembershipProgress
 from bankd.errors import Exit
+from bankd.shell import shell_command
 from bankd.status import MembershipReport
 
 MEMBERSHIP: Final = (
@@ -43,12 +44,19 @@ def add_node(context: CommandContext, *, node: str, address: str, learner: bool,
         raise refusal(
             "OUTSIDE",
             f"{node} is a member, and the others refuse it: {known.outside}",
-            f"bankctl cluster replace-node {node}",
+            shell_command("bankctl cluster replace-node", node),
         )
     warn_of_address(context, known, address)
     if not dry_run:
         wait_until_seen(context, node)
-    change = partial(context.bank.cluster.add_node, node, address=address, learner=learner, dry_run=dry_run)
+    add = partial(context.bank.cluster.add_node, node, address=address, learner=learner, dry_run=dry_run)
+
+    def change(watch: Watch, timeout_s: float) -> MembershipReport:
+        report = add(watch=watch, timeout_s=timeout_s)
+        if report.is_done and not learner and node not in report.voters:
+            context.printer.warn(f"{node} is a learner by its own configuration, and never votes")
+        return report
+
     return run_change(context, f"adding {node}", node, change, dry_run=dry_run)
 
 
@@ -76,7 +84,7 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
 
 def replace_node(context: CommandContext, *, old: str, new: str | None, address: str, dry_run: bool, yes: bool) -> Exit:
     view, new = ask_nodes(context), new or old
-    add_it = f"if it was removed already, run: bankctl cluster add-node {old}" if old == new else ""
+    add_it = f"if it was removed already, run: {shell_command('bankctl cluster add-node', old)}" if old == new else ""
     known = node_named(view, old, or_else=add_it and f"; {add_it}")
     settled_voters = {node.name for node in view.nodes if node.voter and not node.changing}
     refuse_most_complete_node(view, known)
@@ -88,7 +96,7 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
         raise refusal(
             "VOTES_ALREADY",
             f"{new} votes already, so it cannot replace {old}",
-            f"to remove {old}: bankctl cluster remove-node {old}",
+            f"to remove {old}: {shell_command('bankctl cluster remove-node', old)}",
         )
     if old != new:
         warn_of_address(context, next((node for node in view.nodes if node.name == new), None), address)

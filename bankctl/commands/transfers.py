@@ -4,17 +4,28 @@ The last two also take the id of a transaction, and then leave the rest to `tran
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import date
 from typing import Final
 
 import attrs
 
-from bankctl.causes import NOTHING_KNOWN, Background, beside_balance, cause, find_background, find_missing
+from bankctl.causes import (
+    LOOK_S,
+    NOTHING_KNOWN,
+    Background,
+    beside_balance,
+    cause,
+    find_background,
+    find_missing,
+    hold_fate,
+)
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands import transactions
 from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
 from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
+from bankctl.lookups import Lookups
 from bankctl.outcomes import (
     STATUS,
     action,
@@ -32,7 +43,8 @@ from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import BankError, Code, Exit, IdConflict, NotATransfer, TransferRefused
 from bankd.money_text import parse_amount
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, LegKind, ReadMode, Reason
+from bankd.shell import shell_command
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -157,7 +169,8 @@ def reverse(
     if not isinstance(found, Transaction):
         return send_once(context, tx_id, send)
     if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in found.legs):
-        hint = f"end it with bankctl hold release, or reverse one of its captures; see: bankctl hold show {original}"
+        show = shell_command("bankctl hold show", original)
+        hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
         raise usage(f"{original} is a hold, which moves no money", hint)
     return transactions.send_transaction(context, tx_id, send_all)
 
@@ -167,7 +180,8 @@ def not_one_transfer(original: str, found: Transaction) -> CommandFailed:
     paid = [leg.tx_id for leg in found.legs if leg.ok and leg.kind in PAYMENT_KINDS]
     if paid and original == found.tx_id:
         return usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {paid[0]}")
-    return usage(f"{original} moved no money, and --amount is for a transfer", f"see: bankctl status {found.tx_id}")
+    hint = f"see: {shell_command('bankctl status', found.tx_id)}"
+    return usage(f"{original} moved no money, and --amount is for a transfer", hint)
 
 
 def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:
@@ -184,7 +198,8 @@ def send_once(
     """Send one transfer, or one leg of another kind, and print its outcome. `tx_id`: the id that the user gave it."""
     sent_id, last_index = begin(context, kind, tx_id)
     stopwatch = Stopwatch()
-    with context.writing(f"{kind} {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
+    ask = shell_command("bankctl status", sent_id)
+    with context.writing(f"{kind} {sent_id}", ask=ask, metadata={"client_tx_id": sent_id}):
         done = send(sent_id)
         if isinstance(done.error, IdConflict):
             raise id_conflict(done.error, kind)
@@ -196,8 +211,18 @@ def send_once(
     text = f"{text_of(done)}   {stopwatch}"
     if is_repeated:
         text = f"{text_of(done)}   {DONE[kind]} on {to_the_millisecond(done.time_ns)}, nothing moved now"
+        if kind is LegKind.HOLD:
+            warn_if_ended(context, done)
     context.conclude(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
     return Exit.OK
+
+
+def warn_if_ended(context: CommandContext, placed: Transfer) -> None:
+    """A repeated hold is answered as it was placed. The user would take that for money that is still reserved."""
+    with suppress(BankError, CommandFailed):
+        hold = Lookups(context, limit_s=LOOK_S).hold(placed.tx_id, at_least=placed.index)
+        if hold is not None and hold.state is not HoldState.OPEN:
+            context.printer.warn(f"hold {placed.tx_id} {hold_fate(hold)}; to reserve money now, use a new id")
 
 
 def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:

@@ -169,7 +169,7 @@ OPERATOR_COMMANDS: Final = (
             Flag("--accounts", "accounts to open and use", "COUNT", parse_count, "1000"),
             Flag("--verify", "check balances and outcomes afterwards"),
         ),
-        about="Opens new accounts, which stay in the ledger.", timeout_s=None,
+        about="Opens new accounts, which stay in the ledger. The exit code is 8 if every transfer fails, or if --verify finds a fault.", timeout_s=None,
     ),
     Command(
         ("context", "add"), "save a cluster's addresses, its CA, and your token or certificate", "bankctl.commands.contexts:add",

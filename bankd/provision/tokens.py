@@ -91,6 +91,8 @@ def add(
         elif token:
             _print_token(token, name)
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
+    if Role(role) in WITH_ACCOUNTS and not (accounts or prefixes):
+        tell(f"warning: {name} has no accounts, so it can pay from none (revoke it, and add it with --prefix)\n")
     if Role(role) is Role.MANAGER:
         tell(MANAGER_NOTE)
     if any(limits.values()):

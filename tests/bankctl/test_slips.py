@@ -150,6 +150,13 @@ def test_a_value_date_more_than_a_year_ahead_has_a_warning(ask, line):
     assert (ran.exit, ran.err) == (Exit.OK, f"warning: the value date {far} is more than a year ahead\n")
 
 
+def test_a_repeated_hold_that_has_ended_has_a_warning(ask):
+    line = "hold create acct1 acct2 1 --tx-id stay -q"
+    assert [ask(line).err, ask(line).err] == ["", ""]
+    ask("hold release stay --tx-id end")
+    assert ask(line).err.startswith("warning: hold stay was released by end on ")
+
+
 def test_the_memo_of_an_update_is_recorded(ask):
     ask("account update acct1 --state frozen --memo 'court order 7' --tx-id freeze")
     assert ask("status freeze -o json").json["memo"] == "court order 7"

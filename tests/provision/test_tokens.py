@@ -28,6 +28,11 @@ def test_new_token_is_printed_once_and_works(capsys):
     assert token not in text
 
 
+def test_teller_without_accounts_has_a_warning(capsys):
+    assert main(["token", "add", "web", "--role", "teller"]) == 0
+    assert "warning: web has no accounts" in capsys.readouterr().err
+
+
 def test_new_manager_comes_with_its_two_dangers(capsys):
     assert main(["token", "add", "risk", "--role", "manager", "--prefix", "shop-"]) == 0
     notes = capsys.readouterr().err

@@ -184,6 +184,12 @@ def test_json_lines_end_in_the_total(ask):
     assert "verified" not in json.loads(ran.lines[-1])
 
 
+def test_a_run_in_which_every_transfer_fails_is_no_success(ask, monkeypatch):
+    monkeypatch.setattr("bankctl.load_generator.INITIAL_BALANCE", 0)
+    ran = ask("bench run --duration 200ms --concurrency 2 --accounts 2 -q")
+    assert (ran.exit, ran.err.endswith("transfers failed, so nothing was measured\n")) == (Exit.UNHEALTHY, True)
+
+
 def test_a_failed_verification_ends_with_its_code(server, ask):
     bank = DoublingBank(addresses=server.bank.addresses)
     server.bank = bank

@@ -59,6 +59,12 @@ def test_result_in_json(cluster):
     }
 
 
+def test_node_that_was_to_vote_and_stays_a_learner_is_added_with_a_warning(cluster):
+    cluster[0].bank.changes.append(attrs.evolve(DONE, voters=(N1, N2, N3), learners=(N4,)))
+    ran = ask(cluster, "cluster add-node n4 -q")
+    assert (ran.exit, ran.err) == (Exit.OK, "warning: n4 is a learner by its own configuration, and never votes\n")
+
+
 def test_node_that_stays_a_learner_is_not_called_promoted(cluster):
     cluster[0].bank.changes.append(attrs.evolve(DONE, voters=(N1, N2), learners=(N3,)))
     ran = ask(cluster, "cluster promote n3")
