@@ -15,6 +15,7 @@ from attrs.validators import deep_iterable, instance_of
 
 from bankctl.errors import usage
 from bankd.errors import FileUnusable
+from bankd.shell import shell_command
 
 FILE: Final = Path("bankctl", "contexts.json")
 DEFAULT: Final = "default"  # always there: flags, variables and their defaults alone
@@ -79,7 +80,7 @@ def open_private(path: str | Path) -> TextIO:
     # Windows has access lists instead of modes, and reports every file as readable by all.
     if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o007:
         file.close()
-        remedy = f"chmod 600 {path}" if os.access(path, os.W_OK) else READ_ONLY_REMEDY
+        remedy = shell_command("chmod 600", path) if os.access(path, os.W_OK) else READ_ONLY_REMEDY
         raise ValueError(f"{path} can be read by others ({remedy})")
     return file
 

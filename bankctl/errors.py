@@ -15,6 +15,7 @@ import attrs
 
 from bankd import errors
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
+from bankd.shell import shell_command
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
 from bankd.units import format_money
 
@@ -208,19 +209,22 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
         advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes
-        return f"{advice}; see: bankctl status {error.metadata['reverses']}"
+        return f"{advice}; see: {shell_command('bankctl status', error.metadata['reverses'])}"
     if isinstance(error, errors.UnknownCurrency):
         return "see bankctl currency list, and bankctl currency add"
     if tx_id and isinstance(error, errors.HoldNotOpen):  # a new id would not help
-        return f"{noun} {tx_id} is recorded as refused; see: bankctl hold show {error.metadata['hold']}"
+        show = shell_command("bankctl hold show", error.metadata["hold"])
+        return f"{noun} {tx_id} is recorded as refused; see: {show}"
     if tx_id and isinstance(error, errors.PeriodClosed):
         return f"{noun} {tx_id} is recorded as refused; use a new id, with a value date in an open period"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"{noun} {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):
-        return f"the first outcome stands, see: bankctl status {tx_id}; use a new id for another {noun}"
+        return (
+            f"the first outcome stands, see: {shell_command('bankctl status', tx_id)}; use a new id for another {noun}"
+        )
     if isinstance(error, errors.AccountExists) and "account" in error.metadata:
-        return f"see: bankctl account show {error.metadata['account']}"
+        return f"see: {shell_command('bankctl account show', error.metadata['account'])}"
     if error.reason == "CLUSTER_VERSION_TOO_LOW":  # the node's message says what to do
         return ""
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")

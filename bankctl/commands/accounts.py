@@ -40,6 +40,7 @@ from bankctl.rows import money_of
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import BankError, Exit
+from bankd.shell import shell_command
 from bankd.types import NO_CEILING, AccountState, AtLeast, Linearizable, ReadMode
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ def create(
     limits = read_limits(velocity, (), find_currency, command="account create") if velocity else []
     request_id = context.bank.make_tx_id()
     stopwatch = Stopwatch()
-    ask = f"bankctl account show {account}"
+    ask = shell_command("bankctl account show", account)
     with context.writing(f"opening {account}", ask=ask, metadata={"account": account, "client_tx_id": request_id}):
         made = context.bank.create_account(
             account,

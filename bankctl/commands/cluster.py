@@ -26,6 +26,7 @@ from bankd.cluster_view import (
     warning_of,
 )
 from bankd.errors import BankError, Code, Exit, NotAllowed
+from bankd.shell import shell_command
 from bankd.status import MeshMember, NodeStatus, SecurityStatus
 from bankd.types import ClusterId
 
@@ -262,9 +263,8 @@ def members(context: CommandContext) -> Exit:
     context.printer.listing(Listing("members", MEMBERS, rows))
     for member in known.members:
         if member.role == "observer" and member.state == "alive":
-            context.printer.note(
-                f"{member.node_id} is not a member yet: to add it, run bankctl cluster add-node {member.node_id}"
-            )
+            add = shell_command("bankctl cluster add-node", member.node_id)
+            context.printer.note(f"{member.node_id} is not a member yet: to add it, run {add}")
     return Exit.OK
 
 

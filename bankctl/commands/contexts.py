@@ -13,6 +13,7 @@ from bankctl.parsing.parser import TOKEN_VARIABLE
 from bankctl.printing.columns import TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
 from bankd.errors import Exit
+from bankd.shell import shell_command
 
 COLUMNS: Final = (
     Column("context", TEXT),
@@ -48,7 +49,7 @@ def add(context: CommandContext, *, name: str, replace: bool, confirm: bool | No
     paths = {key: os.path.abspath(path) for key in ("ca", "certificate", "key") if (path := getattr(target, key))}
     target = attrs.evolve(target, confirm=bool(confirm), **paths)
     contexts.save(attrs.evolve(saved, targets={**saved.targets, name: target}), context.environ)
-    hint = "" if name == saved.in_use else f" (next: bankctl context use {name})"
+    hint = "" if name == saved.in_use else f" (next: {shell_command('bankctl context use', name)})"
     context.conclude(Record(COLUMNS, row(name, target, saved), f"context {name} is saved{hint}"))
     return Exit.OK
 

@@ -39,6 +39,7 @@ from bankctl.printing.output import Listing, Record
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
 from bankd.client import Transaction, Transfer
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
+from bankd.shell import shell_command
 from bankd.types import LegKind, ReadMode, Reason
 
 # What a transaction gives to all its legs.
@@ -143,7 +144,8 @@ def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[
     """Send one transaction, and print its outcome. `tx_id`: the id that the user gave it."""
     sent_id, last_index = begin(context, "transaction", tx_id)
     stopwatch = Stopwatch()
-    with context.writing(f"transaction {sent_id}", ask=f"bankctl status {sent_id}", metadata={"client_tx_id": sent_id}):
+    ask = shell_command("bankctl status", sent_id)
+    with context.writing(f"transaction {sent_id}", ask=ask, metadata={"client_tx_id": sent_id}):
         try:
             done = send(sent_id)
             if done.error is not None and done.reason is None:
@@ -170,7 +172,8 @@ def refusal(context: CommandContext, done: Transaction, *, is_repeated: bool) ->
     known = find_background(context, leg)
     which = f"leg {done.leg} of {len(done.legs)} ({' '.join(action(leg).split())}): " if len(done.legs) > 1 else ""
     account = known.account(leg.source) if leg.reason is Reason.ACCOUNT_NOT_EMPTY else None
-    holds = f"; see: bankctl hold list {leg.source}" if account and (account.held or account.incoming) else ""
+    has_holds = account and (account.held or account.incoming)
+    holds = f"; see: {shell_command('bankctl hold list', leg.source)}" if has_holds else ""
     date_hint = ", with a value date in an open period" if leg.reason is Reason.PERIOD_CLOSED else ""
     failure = attrs.evolve(
         failure_of(done.error),

@@ -24,6 +24,7 @@ from bankctl.printing.output import Format, Listing
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, money_of, needs_wide
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
+from bankd.shell import shell_word
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
 
 CHANGES: Final = (
@@ -81,7 +82,7 @@ def watch(
         printer.listing(Listing("changes", CHANGES, rows, lambda row: str(row["line"]), is_wide=wide))
     except KeyboardInterrupt:  # the usual way to end it, so no error
         printer.flush()
-        printer.note(f"to continue from here, add --after {seen}" if seen else "nothing was shown")
+        printer.note(f"to continue from here, add --after {shell_word(seen)}" if seen else "nothing was shown")
         return Exit.INTERRUPTED
     return Exit.OK
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from bankd.demo.expected_balances import ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
+from bankd.shell import shell_word
 
 CALL_S_MAX: Final = 10.0
 WATCH_S: Final = 0.2
@@ -41,7 +42,7 @@ gRPC (bank.v1, with reflection), on each node: {" ".join(cluster.grpc_addresses.
 Files: {cluster.directory}{"" if kept else " (removed at the end; --keep DIR keeps them)"}
 
 Type in another terminal:
-  export BANKCTL_ENDPOINTS={",".join(cluster.endpoints)}
+  export BANKCTL_ENDPOINTS={shell_word(",".join(cluster.endpoints))}
   {bankctl} transfer alice bob 12.50
   {bankctl} balance bob
   {bankctl} cluster status
@@ -66,7 +67,7 @@ def watch(cluster: LocalCluster) -> None:
 
 
 def restart_command(process: Process) -> str:
-    return " ".join([program("bankd"), *process.arguments])
+    return " ".join([program("bankd"), *map(shell_word, process.arguments)])
 
 
 def program(name: str) -> str:
@@ -74,4 +75,4 @@ def program(name: str) -> str:
     script = Path(sys.executable).with_name(name)
     if shutil.which(name):
         return name
-    return str(script.relative_to(Path.cwd()) if script.is_relative_to(Path.cwd()) else script)
+    return shell_word(script.relative_to(Path.cwd()) if script.is_relative_to(Path.cwd()) else script)

@@ -36,6 +36,7 @@ from bankd.offline.replay import LedgerSummary
 from bankd.offline.restore import base_index_after, create_with_state
 from bankd.offline.start_forecast import Outcome
 from bankd.offline.verify import examine, require_data_dir
+from bankd.shell import shell_command
 from bankd.snapshot.history_reads import HistoryFiles
 from bankd.snapshot.start import wal_options
 from bankd.status import NodeStatus
@@ -123,8 +124,9 @@ def check_survivor(config: Config) -> Survivor:
     identity, start = report.identity, report.start
     if report.damages or identity is None or start.outcome is not Outcome.WHOLE:
         why = str(report.damages[0]) if report.damages else f"a start would be {start.sentence}"
+        verify = shell_command("bankd verify", path)
         raise SurvivorUnusable(
-            f"{path} is damaged or incomplete: {why} (see `bankd verify {path}`; use another survivor, or a backup)"
+            f"{path} is damaged or incomplete: {why} (see `{verify}`; use another survivor, or a backup)"
         )
     if (identity.cluster, identity.node_id) != (config.cluster.name, config.node.id):
         whose = f"node {identity.node_id} of cluster {identity.cluster}"

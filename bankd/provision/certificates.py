@@ -26,6 +26,7 @@ from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
 from bankd.file_errors import read_small_file, unwritable
+from bankd.shell import shell_word
 from bankd.temporary import replace_files
 from bankd.tls.credentials import FILE_BYTES_MAX
 from bankd.tls.names import SCHEME, CertificateName, Holder
@@ -204,7 +205,7 @@ def _issue(
     ca, cluster = read_ca(directory)
     ca_until = ca.certificate.not_valid_after_utc
     if ca_until <= now:
-        remedy = f"make a new CA: bankd cert ca {cluster} --dir new"
+        remedy = f"make a new CA: bankd cert ca {shell_word(cluster)} --dir new"
         raise FileUnusable(f"{directory / CA}.pem expired on {ca_until:%Y-%m-%d}, and can sign nothing ({remedy})")
     owners = {name: CertificateName(cluster, holder, name) for name in names}
     before = {name: _former_hosts(directory / f"{name}.pem") if replace else [] for name in names}

@@ -14,6 +14,7 @@ from bankd.commandline.parser import UsageError
 from bankd.config.kinds import MEMBERS_MAX, InvalidValue, parse_name
 from bankd.config.render import annotated_file
 from bankd.errors import Exit
+from bankd.shell import shell_command
 from bankd.temporary import write_new_files
 
 FILE: Final = "bankd.toml"
@@ -96,13 +97,14 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
 
 def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_tls: bool) -> Iterator[str]:
     first, written = files[0], ", ".join(files)
+    serve = shell_command("bankd serve", first)
     if not has_tls:
-        yield f"{written} written (next: bankd check {first}, then bankd serve {first})"
+        yield f"{written} written (next: {shell_command('bankd check', first)}, then {serve})"
         return
     yield f"{written} written, with TLS, because other machines can connect. Next, make certificates and a first caller:"  # noqa: E501
-    yield f"  bankd cert ca {cluster}"
-    yield f"  bankd cert node {' '.join(nodes)}"
+    yield f"  {shell_command('bankd cert ca', cluster)}"
+    yield f"  {shell_command('bankd cert node', *nodes)}"
     yield "  bankd token add admin --role admin --token-file admin.token"
     yield "Then copy to the machine of each node its files, and start it there. For n1 these are:"
     yield f"  {first} {CALLERS} certs/ca.pem certs/n1.pem certs/n1.key"
-    yield f"  bankd serve {first}"
+    yield f"  {serve}"

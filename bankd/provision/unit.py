@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.config import Config, Role
+from bankd.shell import shell_command, shell_word
 
 STATE: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
 HOMES: Final = (Path("/home"), Path("/root"), Path("/run/user"))  # hidden by ProtectHome
@@ -51,7 +52,8 @@ def writable(data: Path, user: str) -> str:
         name = data.relative_to(STATE).parts[0]
         return f"StateDirectory={word(name)}\nStateDirectoryMode=0700\n"
     path = word(str(data)).replace("$$", "$")
-    return f"# It must exist: install -d -o {user} -m 700 {path}\nReadWritePaths={path}\n"
+    install = shell_command(f"install -d -o {shell_word(user)} -m 700", data)
+    return f"# It must exist: {install}\nReadWritePaths={path}\n"
 
 
 UNIT: Final = """\

@@ -2,7 +2,6 @@
 
 import os
 import select
-import shlex
 import sys
 from typing import Any, Final
 
@@ -14,6 +13,7 @@ if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs on
     pytest.fail("the bank of a test cannot run under gevent or eventlet (test without monkey patching)", pytrace=False)
 
 from bankd.client.core.arguments import whole
+from bankd.shell import shell_word
 from bankd.testing.clients import FaultyBank, MemoryBank, SyncFaultyBank, SyncMemoryBank
 from bankd.testing.cluster import START, Cluster
 from bankd.testing.faults import FaultPlan
@@ -55,7 +55,7 @@ class Setup:
         if self._faults is None or not (log := self._faults.log):
             return
         title = "faults:" if len(log) <= LINES_MAX else f"the last {LINES_MAX} of {len(log)} faults:"
-        command = f"{SEED_VARIABLE}={self._cluster.seed} pytest {shlex.quote(self._test)}"
+        command = f"{SEED_VARIABLE}={self._cluster.seed} pytest {shell_word(self._test)}"
         error.add_note(
             "\n".join([title, *(f"  {line}" for line in log[-LINES_MAX:]), f"to repeat this run: {command}"])
         )

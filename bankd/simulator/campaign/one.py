@@ -1,7 +1,6 @@
 """One run in full: what happened, what broke, and a smaller plan that breaks the same invariant."""
 
 import json
-import shlex
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,6 +12,7 @@ from bankd.commandline.output import Output, require_writable, show, tell
 from bankd.commandline.terminal import CLEAR_LINE, end_signals_interrupt
 from bankd.errors import Exit, FileUnusable
 from bankd.file_errors import read_small_file, unwritable
+from bankd.shell import shell_command, shell_word
 from bankd.simulator.campaign.run import CLUSTERS, GAP, GOSSIP, NS, Broken, Result, Seed, Simulator, sizes_of, work_of
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
@@ -55,7 +55,7 @@ def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
         text = read_small_file(file, PLAN_BYTES_MAX).decode("utf-8-sig").replace("\r\n", "\n")
     except UnicodeDecodeError as error:
         raise FileUnusable(f"{file} cannot be read: byte {error.start} of it is not UTF-8") from None
-    command = f"{simulator.command} {shlex.quote(str(file))}"
+    command = shell_command(simulator.command, file)
     is_replaced = options.transcript is not None and options.transcript.resolve() == file.resolve()
     origins = (line.removeprefix(FROM) for line in text.splitlines() if is_replaced and line.startswith(FROM))
     return run(simulator, simulator.loads(text), command, next(origins, command), options)
@@ -205,7 +205,7 @@ def transcript(plan: str, broken: Broken | None, origin: str, search: Search[P] 
 def save_plan(file: Path, text: str, command: str) -> None:
     """Raises FileUnusable."""
     _save(file, text)
-    tell(f"{file} written (to run it: {command} {shlex.quote(str(file))})\n")
+    tell(f"{file} written (to run it: {shell_command(command, file)})\n")
 
 
 def save_history(file: Path, history: Iterable[Record], drift_ppm_max: int) -> None:
@@ -214,7 +214,7 @@ def save_history(file: Path, history: Iterable[Record], drift_ppm_max: int) -> N
     Raises FileUnusable.
     """
     _save(file, "".join(f"{line_of(record)}\n" for record in history))
-    command = f"bankd check-history {shlex.quote(str(file))} --drift {drift_ppm_max}"
+    command = f"bankd check-history {shell_word(file)} --drift {drift_ppm_max}"
     tell(f"{file} written (to judge it: {command})\n")
 
 
