@@ -6,7 +6,7 @@ import re
 import griffe
 
 CLIENT_MODULES = ("client.sync", "client.aio")
-SHARED_METHOD = re.compile(r"(blocking\()?(\w+Operations)\.(\w+)\)?")
+SHARED_METHOD = re.compile(r"(blocking\w*\()?(\w+Operations)\.(\w+)\)?")
 
 
 class Bank(griffe.Extension):
@@ -44,6 +44,8 @@ def add_shared_methods(client):
                 client[name[1:]].docstring = method.docstring
                 continue
             method.labels = method.labels - {"async"} if found[1] else method.labels
+            if found[1] == "blocking_iterator(":
+                method.returns = griffe.ExprSubscript("Iterator", method.returns.slice)
             method.lineno = attribute.lineno  # The page has the order of the client's class.
             client.set_member(name, method)
 

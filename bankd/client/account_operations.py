@@ -1,6 +1,6 @@
 """Define the methods for accounts, once for both clients (see operations.py)."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import suppress
 from typing import Protocol
 
@@ -240,6 +240,48 @@ class AccountOperations(Client, Protocol):
         when, mode = _moment_of(self, at, at_index, read, None)
         call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
         return await run(self, call, timeout_s)
+
+    async def iter_accounts(
+        self,
+        *,
+        after: TextLike = "",
+        system: bool = False,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        prefix: str = "",
+        labels: Mapping[str, TextLike] | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
+    ) -> AsyncIterator[Account]:
+        """Yield all accounts whose ids follow `after`, as they were when the first page was read.
+
+        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
+        accounts are those of that moment, without settings and holds, as in `trial_balance`.
+
+        Raises:
+          BankError: the bank changed between two pages, and the node is too old to look back (reason
+            "PROGRAM_TOO_OLD").
+        """
+        index = at_index
+        while True:
+            page = await AccountOperations.list_accounts(
+                self,
+                after=after,
+                limit=PAGE_RECORDS_MAX,
+                system=system,
+                read=read,
+                timeout_s=timeout_s,
+                at_index=index,
+                prefix=prefix,
+                labels=labels,
+                at=at,
+                balances_only=at_index is not None,
+            )
+            for account in page.accounts:
+                yield account
+            if not page.more:
+                return
+            after, index = page.next_after, page.index
 
     async def sum_balances(
         self,

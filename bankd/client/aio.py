@@ -5,20 +5,18 @@ are in progress travel together, in one request. The core makes the decisions (c
 I/O (drivers/aio_driver.py). Most methods are defined in the modules `*_operations`.
 """
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import Sequence
 from types import TracebackType
-from typing import Self, Unpack
+from typing import Self
 
 from bankd.client.account_operations import AccountOperations
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
-from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.environment import SYSTEM, Environment
 from bankd.client.dry_run_operations import DryRunOperations
-from bankd.client.history_operations import Conditions, HistoryOperations, begin_watch
+from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
-from bankd.client.hold_results import Hold
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
@@ -28,13 +26,10 @@ from bankd.client.options import (
     LocalNode,
     parse_url,
 )
-from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.client.watch import OnError
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX
-from bankd.types import LINEARIZABLE, LegKind, ReadMode
+from bankd.types import LINEARIZABLE, ReadMode
 
 
 class BankClient:
@@ -152,140 +147,11 @@ class BankClient:
     list_changes = HistoryOperations.list_changes
     get_balance_at = HistoryOperations.get_balance_at
     statement = StatementOperations.statement
-
-    async def iter_accounts(
-        self,
-        *,
-        after: TextLike = "",
-        system: bool = False,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        prefix: str = "",
-        labels: Mapping[str, TextLike] | None = None,
-        at: TimeLike | None = None,
-        at_index: IntLike | None = None,
-    ) -> AsyncIterator[Account]:
-        """Yield all accounts whose ids follow `after`, as they were when the first page was read.
-
-        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
-        accounts are those of that moment, without settings and holds, as in `trial_balance`.
-
-        Raises:
-          BankError: the bank changed between two pages, and the node is too old to look back (reason
-            "PROGRAM_TOO_OLD").
-        """
-        index = at_index
-        while True:
-            page = await self.list_accounts(
-                after=after,
-                limit=PAGE_RECORDS_MAX,
-                system=system,
-                read=read,
-                timeout_s=timeout_s,
-                at_index=index,
-                prefix=prefix,
-                labels=labels,
-                at=at,
-                balances_only=at_index is not None,
-            )
-            for account in page.accounts:
-                yield account
-            if not page.more:
-                return
-            after, index = page.next_after, page.index
-
-    async def iter_holds(
-        self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
-    ) -> AsyncIterator[Hold]:
-        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
-
-        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
-        once. The errors are those of `list_holds`.
-        """
-        after = ""
-        while True:
-            page = await self.list_holds(account, after=after, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s)
-            for hold in page.holds:
-                yield hold
-            after = page.next_after
-            if not after:
-                return
-
-    async def iter_transfers(
-        self, account: TextLike | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
-    ) -> AsyncIterator[Transfer]:
-        """Yield all recorded transfers that meet the conditions, of one account or of all.
-
-        The conditions and errors are those of `list_transfers`. Each page has `timeout_s` seconds.
-        """
-        token = ""
-        while True:
-            page = await self.list_transfers(
-                account, limit=PAGE_RECORDS_MAX, page_token=token, timeout_s=timeout_s, **conditions
-            )
-            for transfer in page.transfers:
-                yield transfer
-            token = page.next_page_token
-            if not token:
-                return
-
-    async def watch(
-        self,
-        account: TextLike | None = None,
-        *,
-        after: str | int | None = None,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        duration_s: float | None = None,
-        on_error: OnError | None = None,
-        kinds: Collection[LegKind | str] = (),
-    ) -> AsyncIterator[Change]:
-        """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
-
-        The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
-        log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
-
-        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
-
-        A node must answer the first call within `timeout_s`. For one account, that call can take as long as
-        `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
-
-        A program that leaves the loop early should use `contextlib.aclosing`, so that the connection closes at once.
-
-        Raises:
-          AccountNotFound: the account does not exist.
-          BankError: no node answered the first call in time, or trying again cannot help.
-        """
-        async with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
-            while (page := await watch.next_page()) is not None:
-                for change in page.changes:
-                    yield change
-
-    async def watch_pages(
-        self,
-        account: TextLike | None = None,
-        *,
-        after: str | int | None = None,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        duration_s: float | None = None,
-        on_error: OnError | None = None,
-        kinds: Collection[LegKind | str] = (),
-    ) -> AsyncIterator[ChangesPage]:
-        """Yield the changes of `watch` page by page. The arguments and errors are the same.
-
-        This is for programs that handle many changes together, or that store their position while an account is quiet.
-        The `position` of a page is where the next one begins.
-
-        The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
-        page may be empty.
-        """
-        async with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
-            while (page := await watch.next_page()) is not None:
-                yield page
+    iter_accounts = AccountOperations.iter_accounts
+    iter_holds = HoldOperations.iter_holds
+    iter_transfers = HistoryOperations.iter_transfers
+    watch = HistoryOperations.watch
+    watch_pages = HistoryOperations.watch_pages
 
 
 class ClusterAdmin:

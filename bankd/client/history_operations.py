@@ -1,6 +1,6 @@
 """Define the methods that read the history, once for both clients (see operations.py)."""
 
-from collections.abc import Collection
+from collections.abc import AsyncIterator, Collection
 from datetime import date
 from math import inf
 from typing import Protocol, TypedDict, Unpack, cast
@@ -13,9 +13,9 @@ from bankd.client.core.arguments import day, moment, read_mode, row_kinds, secon
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import Driver
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
-from bankd.client.results import Balance, ChangesPage, Transfer, TransfersPage
+from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
 from bankd.client.watch import OnError, Watch
-from bankd.core.ledger.queries import ListTransfers
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers
 from bankd.types import LINEARIZABLE, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
 
 
@@ -145,8 +145,84 @@ class HistoryOperations(Client, Protocol):
         call = calls.list_changes(account, after, limit, wait_s, mode_of(self, read, None), kinds)
         return await run(self, call, self._options.limit_s(timeout_s) + wait_s)
 
+    async def iter_transfers(
+        self, account: TextLike | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
+    ) -> AsyncIterator[Transfer]:
+        """Yield all recorded transfers that meet the conditions, of one account or of all.
 
-def begin_watch(
+        The conditions and errors are those of `list_transfers`. Each page has `timeout_s` seconds.
+        """
+        token = ""
+        while True:
+            page = await HistoryOperations.list_transfers(
+                self, account, limit=PAGE_RECORDS_MAX, page_token=token, timeout_s=timeout_s, **conditions
+            )
+            for transfer in page.transfers:
+                yield transfer
+            token = page.next_page_token
+            if not token:
+                return
+
+    async def watch(
+        self,
+        account: TextLike | None = None,
+        *,
+        after: str | int | None = None,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        duration_s: float | None = None,
+        on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
+    ) -> AsyncIterator[Change]:
+        """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
+
+        The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
+        log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
+        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
+
+        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
+
+        A node must answer the first call within `timeout_s`. For one account, that call can take as long as
+        `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
+
+        To close the connection at once when you leave the loop early, wrap an async watch in `contextlib.aclosing`.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+          BankError: no node answered the first call in time, or trying again cannot help.
+        """
+        async with self._driver.another() as driver:
+            watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
+            while (page := await watch.next_page()) is not None:
+                for change in page.changes:
+                    yield change
+
+    async def watch_pages(
+        self,
+        account: TextLike | None = None,
+        *,
+        after: str | int | None = None,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+        duration_s: float | None = None,
+        on_error: OnError | None = None,
+        kinds: Collection[LegKind | str] = (),
+    ) -> AsyncIterator[ChangesPage]:
+        """Yield the changes of `watch` page by page. The arguments and errors are the same.
+
+        This is for programs that handle many changes together, or that store their position while an account is quiet.
+        The `position` of a page is where the next one begins.
+
+        The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
+        page may be empty.
+        """
+        async with self._driver.another() as driver:
+            watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
+            while (page := await watch.next_page()) is not None:
+                yield page
+
+
+def _begin_watch(
     client: Client,
     driver: Driver,
     account: TextLike | None,
@@ -157,7 +233,6 @@ def begin_watch(
     on_error: OnError | None,
     kinds: Collection[str],
 ) -> Watch:
-    """Make the `Watch` for a call of either client's `watch` or `watch_pages`."""
     ends_at = driver.now() + (inf if duration_s is None else seconds("duration_s", duration_s))
     mode, limit_s = mode_of(client, read, None), client._options.limit_s(timeout_s)
     account = None if account is None else text("account", account)

@@ -1,6 +1,6 @@
 """Define the methods for holds, once for both clients (see operations.py)."""
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import date, timedelta
 from typing import Final, Protocol
 
@@ -12,6 +12,7 @@ from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold, HoldsPage, new_hold
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.results import Transfer
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import HoldNotFound
 from bankd.types import LINEARIZABLE, HoldState, ReadMode
 
@@ -168,6 +169,25 @@ class HoldOperations(Client, Protocol):
           AccountNotFound: the account does not exist.
         """
         return await run(self, calls.list_holds(account, after, limit, mode_of(self, read, at_least)), timeout_s)
+
+    async def iter_holds(
+        self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
+    ) -> AsyncIterator[Hold]:
+        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
+
+        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
+        once. The errors are those of `list_holds`.
+        """
+        after = ""
+        while True:
+            page = await HoldOperations.list_holds(
+                self, account, after=after, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s
+            )
+            for hold in page.holds:
+                yield hold
+            after = page.next_after
+            if not after:
+                return
 
 
 async def _look_up(client: Client, hold_id: TextLike, timeout_s: float | None) -> tuple[Hold, float]:

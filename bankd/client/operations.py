@@ -1,7 +1,8 @@
 """Say how the methods of a client are defined, once for both clients.
 
 The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs
-each in a single step, because its driver blocks on sockets and never waits for an event loop.
+each in a single step, because its driver blocks on sockets and never waits for an event loop. It wraps async
+generators in `blocking_iterator`.
 
 So `self` is either client, and a method may use only its `_driver` and `_options`. The classes in the modules
 `*_operations` are protocols that the clients satisfy.

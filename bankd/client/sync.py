@@ -3,20 +3,18 @@
 Most methods are defined in the modules `*_operations`.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import Self, Unpack
+from typing import Self
 
 from bankd.client.account_operations import AccountOperations
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
-from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.drivers.base import blocking, run_blocking
+from bankd.client.drivers.base import blocking, blocking_iterator
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.dry_run_operations import DryRunOperations
-from bankd.client.history_operations import Conditions, HistoryOperations, begin_watch
+from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
-from bankd.client.hold_results import Hold
 from bankd.client.options import (
     DEFAULT_ENDPOINT,
     IN_FLIGHT_MAX,
@@ -26,14 +24,11 @@ from bankd.client.options import (
     LocalNode,
     parse_url,
 )
-from bankd.client.results import Account, Change, ChangesPage, Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.client.watch import OnError
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.status import SnapshotTaken
-from bankd.types import LINEARIZABLE, LegKind, ReadMode
+from bankd.types import LINEARIZABLE, ReadMode
 
 
 class SyncBankClient:
@@ -160,134 +155,11 @@ class SyncBankClient:
     list_changes = blocking(HistoryOperations.list_changes)
     get_balance_at = blocking(HistoryOperations.get_balance_at)
     statement = blocking(StatementOperations.statement)
-
-    def iter_accounts(
-        self,
-        *,
-        after: TextLike = "",
-        system: bool = False,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        prefix: str = "",
-        labels: Mapping[str, TextLike] | None = None,
-        at: TimeLike | None = None,
-        at_index: IntLike | None = None,
-    ) -> Iterator[Account]:
-        """Yield all accounts whose ids follow `after`, as they were when the first page was read.
-
-        The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
-        accounts are those of that moment, without settings and holds, as in `trial_balance`.
-
-        Raises:
-          BankError: the bank changed between two pages, and the node is too old to look back (reason
-            "PROGRAM_TOO_OLD").
-        """
-        index = at_index
-        while True:
-            page = self.list_accounts(
-                after=after,
-                limit=PAGE_RECORDS_MAX,
-                system=system,
-                read=read,
-                timeout_s=timeout_s,
-                at_index=index,
-                prefix=prefix,
-                labels=labels,
-                at=at,
-                balances_only=at_index is not None,
-            )
-            yield from page.accounts
-            if not page.more:
-                return
-            after, index = page.next_after, page.index
-
-    def iter_holds(
-        self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
-    ) -> Iterator[Hold]:
-        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
-
-        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
-        once. The errors are those of `list_holds`.
-        """
-        after = ""
-        while True:
-            page = self.list_holds(account, after=after, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s)
-            yield from page.holds
-            after = page.next_after
-            if not after:
-                return
-
-    def iter_transfers(
-        self, account: TextLike | None = None, *, timeout_s: float | None = None, **conditions: Unpack[Conditions]
-    ) -> Iterator[Transfer]:
-        """Yield all recorded transfers that meet the conditions, of one account or of all.
-
-        The conditions and errors are those of `list_transfers`. Each page has `timeout_s` seconds.
-        """
-        token = ""
-        while True:
-            page = self.list_transfers(
-                account, limit=PAGE_RECORDS_MAX, page_token=token, timeout_s=timeout_s, **conditions
-            )
-            yield from page.transfers
-            token = page.next_page_token
-            if not token:
-                return
-
-    def watch(
-        self,
-        account: TextLike | None = None,
-        *,
-        after: str | int | None = None,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        duration_s: float | None = None,
-        on_error: OnError | None = None,
-        kinds: Collection[LegKind | str] = (),
-    ) -> Iterator[Change]:
-        """Yield every opened account and decided transfer as it happens, in log order, of one account or of all.
-
-        The watch begins after `after`, which is the `position` of the last change that the program has handled, or a
-        log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
-        never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
-
-        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
-
-        A node must answer the first call within `timeout_s`. For one account, that call can take as long as
-        `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
-
-        Raises:
-          AccountNotFound: the account does not exist.
-          BankError: no node answered the first call in time, or trying again cannot help.
-        """
-        with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
-            while (page := run_blocking(watch.next_page())) is not None:
-                yield from page.changes
-
-    def watch_pages(
-        self,
-        account: TextLike | None = None,
-        *,
-        after: str | int | None = None,
-        read: ReadMode | None = None,
-        timeout_s: float | None = None,
-        duration_s: float | None = None,
-        on_error: OnError | None = None,
-        kinds: Collection[LegKind | str] = (),
-    ) -> Iterator[ChangesPage]:
-        """Yield the changes of `watch` page by page. The arguments and errors are the same.
-
-        This is for programs that handle many changes together, or that store their position while an account is quiet.
-        The `position` of a page is where the next one begins.
-
-        The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
-        page may be empty.
-        """
-        with self._driver.another() as driver:
-            watch = begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
-            while (page := run_blocking(watch.next_page())) is not None:
-                yield page
+    iter_accounts = blocking_iterator(AccountOperations.iter_accounts)
+    iter_holds = blocking_iterator(HoldOperations.iter_holds)
+    iter_transfers = blocking_iterator(HistoryOperations.iter_transfers)
+    watch = blocking_iterator(HistoryOperations.watch)
+    watch_pages = blocking_iterator(HistoryOperations.watch_pages)
 
 
 class SyncClusterAdmin:

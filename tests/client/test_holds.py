@@ -144,8 +144,7 @@ def test_both_clients_list_all_open_holds_over_several_pages(bank, server, monke
         async with BankClient(server.address) as client:
             return [hold async for hold in client.iter_holds("fees")]
 
-    monkeypatch.setattr("bankd.client.aio.PAGE_RECORDS_MAX", 2)
-    monkeypatch.setattr("bankd.client.sync.PAGE_RECORDS_MAX", 2)
+    monkeypatch.setattr("bankd.client.hold_operations.PAGE_RECORDS_MAX", 2)
     holds = [bank.hold("a", "fees", 1, tx_id=f"f{number}") for number in range(5)]
     assert list(bank.iter_holds("fees")) == anyio.run(listed) == holds
     page = bank.list_holds(after="f3")

@@ -1,5 +1,6 @@
 """`watch` of both clients: every change once, whatever happens to nodes and connections."""
 
+import asyncio
 from contextlib import aclosing
 from itertools import islice
 
@@ -141,3 +142,14 @@ def test_a_watch_and_a_history_go_on_at_a_node_that_knows_no_suffixes(server, ba
         assert next(watch).position == "4_1"
         assert [transfer.tx_id for transfer in client.list_transfers(page_token=token).transfers] == ["t3000"]
         watch.close()
+
+
+def test_a_blocking_watch_outlives_the_event_loop_in_which_it_began(server):
+    async def begin():
+        return next(changes)
+
+    with SyncBankClient(server.address) as client:
+        changes = client.watch(after=0)
+        seen = [asyncio.run(begin()), *islice(changes, 4)]
+        changes.close()
+    assert list(map(bare, seen)) == ["1_1", "2_1", "3_1", "3_2", "3_3"]

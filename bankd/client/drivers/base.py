@@ -1,9 +1,12 @@
 """Define what a driver offers to the methods of a client, and how a blocking client runs these methods."""
 
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from inspect import signature
+from types import GenericAlias
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, get_args
 
 from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row
 from bankd.client.core.pending import Call
@@ -54,6 +57,34 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
         return run_blocking(method(client, *args, **kwargs))
 
     return call
+
+
+def blocking_iterator(
+    method: Callable[Concatenate[Any, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Any, P], Iterator[T]]:
+    """Turn a method that is an async generator into a generator of a blocking client."""
+
+    @wraps(method)
+    def iterate(client: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        items = cast("AsyncGenerator[T, None]", method(client, *args, **kwargs))
+        # An event loop in this thread would adopt the generator at its first step, and close it when the loop ends.
+        hooks = sys.get_asyncgen_hooks()
+        sys.set_asyncgen_hooks(None, None)
+        step = items.asend(None)
+        sys.set_asyncgen_hooks(*hooks)
+        try:
+            while True:
+                yield run_blocking(step)
+                step = items.asend(None)
+        except StopAsyncIteration:
+            return
+        finally:
+            run_blocking(items.aclose())
+
+    returns = GenericAlias(Iterator, get_args(method.__annotations__["return"]))  # for `help` and for editors
+    iterate.__annotations__ = {**method.__annotations__, "return": returns}
+    iterate.__dict__["__signature__"] = signature(method).replace(return_annotation=returns)
+    return iterate
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:

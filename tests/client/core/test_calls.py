@@ -381,13 +381,13 @@ async def test_accounts_as_of_an_index_are_not_changed_by_what_follows(client, s
 
 
 def test_accounts_that_are_iterated_add_up_to_zero_while_money_moves(client, monkeypatch):
-    monkeypatch.setattr("bankd.client.sync.PAGE_RECORDS_MAX", 1)
+    monkeypatch.setattr("bankd.client.account_operations.PAGE_RECORDS_MAX", 1)
     listed = [(one.balance, client.transfer("a", "b", 7))[0] for one in client.iter_accounts(system=True)]
     assert listed == [-1000, 1000, 0]
 
 
 async def test_accounts_that_a_task_iterates_add_up_to_zero_while_money_moves(server, monkeypatch):
-    monkeypatch.setattr("bankd.client.aio.PAGE_RECORDS_MAX", 1)
+    monkeypatch.setattr("bankd.client.account_operations.PAGE_RECORDS_MAX", 1)
     async with BankClient(server.address) as bank:
         listed = [(one.balance, await bank.transfer("a", "b", 7))[0] async for one in bank.iter_accounts(system=True)]
     assert listed == [-1000, 1000, 0]
