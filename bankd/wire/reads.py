@@ -111,7 +111,8 @@ def page_of(what: str) -> Check:
     def check_limit(_name: str, limit: int) -> Refusal | None:
         if limit <= PAGE_RECORDS_MAX:
             return None
-        return _invalid("LIMIT_OUT_OF_RANGE", f"a page has at most {PAGE_RECORDS_MAX} {what}, {limit} were asked for")
+        message = f"a page has at most {PAGE_RECORDS_MAX} {what}, {limit} were asked for"
+        return Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message)
 
     return check_limit
 
@@ -127,7 +128,7 @@ def check_after_account(name: str, after: str) -> Refusal | None:
 def check_history_account(name: str, account: str | None) -> Refusal | None:
     if account == OPENING_ACCOUNT:
         message = f"{account} has no transfers: it pays the opening balances, which the list of accounts shows"
-        return _invalid("SYSTEM_ACCOUNT", message, account=account)
+        return Refusal(Code.INVALID_ARGUMENT, "SYSTEM_ACCOUNT", message, metadata={"account": account})
     return None if account is None else check_account(name, account)
 
 
@@ -135,7 +136,7 @@ def check_prefix(name: str, prefix: str) -> Refusal | None:
     if texts_well_formed((prefix,), ID_BYTES_MAX):
         return None
     message = f"{name} must be at most {ID_BYTES_MAX} bytes without control characters, as an account id"
-    return _invalid("PREFIX_INVALID", message)
+    return Refusal(Code.INVALID_ARGUMENT, "PREFIX_INVALID", message)
 
 
 def check_tx_id(_name: str, tx_id: str) -> Refusal | None:
@@ -144,30 +145,28 @@ def check_tx_id(_name: str, tx_id: str) -> Refusal | None:
 
 def check_hold_id(_name: str, hold_id: str) -> Refusal | None:
     if not hold_id:
-        return _invalid("HOLD_INVALID", "hold is missing: it is the id of the leg that placed it")
+        return Refusal(Code.INVALID_ARGUMENT, "HOLD_INVALID", "hold is missing: it is the id of the leg that placed it")
     return validate_value(STORED["hold"], hold_id)
 
 
 def check_statuses(_name: str, statuses: Iterable[int]) -> Refusal | None:
-    unknown = set(statuses) - STATUSES.keys()
-    return _invalid("STATUS_UNKNOWN", f"no transfer has the status {min(unknown)}") if unknown else None
+    if not (unknown := set(statuses) - STATUSES.keys()):
+        return None
+    return Refusal(Code.INVALID_ARGUMENT, "STATUS_UNKNOWN", f"no transfer has the status {min(unknown)}")
 
 
 def check_text(name: str, text: str) -> Refusal | None:
     if texts_well_formed((text,), MEMO_BYTES_MAX):
         return None
     message = f"{name} must be at most {MEMO_BYTES_MAX} bytes without control characters, as a memo"
-    return _invalid("TEXT_INVALID", message)
+    return Refusal(Code.INVALID_ARGUMENT, "TEXT_INVALID", message)
 
 
 def check_kinds(_name: str, kinds: Iterable[str]) -> Refusal | None:
     if not (unknown := [name for name in set(kinds) if name not in tuple(LegKind)]):
         return None
-    return _invalid("KIND_UNKNOWN", f"no row has the kind {min(unknown)[:40]!r}; the kinds are {', '.join(LegKind)}")
-
-
-def _invalid(reason: str, message: str, **metadata: str) -> Refusal:
-    return Refusal(Code.INVALID_ARGUMENT, reason, message, metadata=metadata)
+    message = f"no row has the kind {min(unknown)[:40]!r}; the kinds are {', '.join(LegKind)}"
+    return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
 
 
 # The checks of the fields that select accounts and a moment.
