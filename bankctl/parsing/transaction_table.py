@@ -108,7 +108,8 @@ has above 0.
 `update ACCOUNT` takes --floor, --ceiling, --state, --velocity and --label.
 
 `check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max hold at its place. What is available
-is the balance above the floor, less what is held.
+is the balance above the floor, less what is held, and at least 0. So --available-min 0 can never fail: to refuse an overdrawn account, use
+--balance-min 0.
 
 `currency CODE` takes --exponent or --default. `close_period PERIOD` works like `bankctl period close`.
 

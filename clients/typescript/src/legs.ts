@@ -92,7 +92,10 @@ export interface OpenFields extends Settings, Notes {
 /** What is left out stays as it is. The value `null` or '' removes a label. */
 export interface UpdateFields extends Settings<string | null>, Notes {}
 
-/** The limits are included. What is available is the balance above the floor, less what is held. */
+/**
+ * The limits are included. What is available is the balance above the floor, less what is held, and at least 0.
+ * So `availableMin: 0n` can never fail. To refuse an account that is overdrawn, check `balanceMin: 0n`.
+ */
 export interface CheckFields extends Notes {
   balanceMin?: bigint;
   balanceMax?: bigint;

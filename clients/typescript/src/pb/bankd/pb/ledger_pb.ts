@@ -738,7 +738,8 @@ export const UpdateLegSchema: GenMessage<UpdateLeg> = /*@__PURE__*/
   messageDesc(file_bankd_pb_ledger, 12);
 
 /**
- * Refuses the transaction unless all that it names holds at this place. What is available is the balance above the floor, less what is held.
+ * Refuses the transaction unless all that it names holds at this place. What is available is the balance above the floor, less what is held,
+ * and at least 0. So available_min = 0 can never fail: balance_min = 0 refuses an account that is overdrawn.
  *
  * @generated from message bank.v1.CheckLeg
  */
