@@ -35,6 +35,7 @@ from bankd.node.io.environment import Environment
 from bankd.node.serve import run as run_node
 from bankd.node.serve import serve
 from bankd.offline.verify import verify
+from bankd.shell import shell_command
 from bankd.snapshot.start import as_joining
 from bankd.status import MembershipReport, MemberStatus, NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
@@ -133,9 +134,10 @@ def _is_blank(disk: Disk, path: Path) -> bool:
 
 
 def not_empty(path: Path | str, why: str) -> DataDirUnusable:
+    move = shell_command("mv", path, f"{path}.lost")
     return DataDirUnusable(
         f"the data directory {path} is not empty ({why}). Nothing was changed: if it is sound, start the node with "
-        f"`bankd serve`; if not, move it away with mv {path} {path}.lost, and run this command again"
+        f"`bankd serve`; if not, move it away with {move}, and run this command again"
     )
 
 

@@ -35,6 +35,7 @@ import attrs
 from bankd.core.raft.messages import HardState
 from bankd.errors import LogDamaged
 from bankd.pb import storage_pb2
+from bankd.shell import shell_command
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, LOG_SEGMENT, REFILL, SNAPSHOT, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file, require_format
@@ -182,7 +183,7 @@ def _certain_hard_state(disk: Disk, directory: Path, identity: Identity, reason:
         raise LogDamaged(
             f"this node lost a part of what it wrote ({reason}), and its term and vote with it: expected "
             f"{found.doubt}; it must not start again as it is, for it could vote twice in one term; everything is left "
-            f"in place, look at it with `bankd verify {directory}`. "
+            f"in place, look at it with `{shell_command('bankd verify', directory)}`. "
             "The others continue without this node while they are a majority"
         )
     return found.newest.hard_state
