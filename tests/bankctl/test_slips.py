@@ -150,6 +150,13 @@ def test_a_value_date_more_than_a_year_ahead_has_a_warning(ask, line):
     assert (ran.exit, ran.err) == (Exit.OK, f"warning: the value date {far} is more than a year ahead\n")
 
 
+@pytest.mark.parametrize("flag", ["", "--dry-run"])
+def test_an_upgrade_of_nodes_that_are_all_old_has_a_warning(server, ask, flag):
+    server.reads = server.bank.version = HOLDS_SINCE
+    ran = ask(f"cluster upgrade {flag}")
+    assert (ran.exit, ran.err.startswith("warning: the nodes need a newer bankd")) == (Exit.OK, True)
+
+
 def test_a_repeated_hold_that_has_ended_has_a_warning(ask):
     line = "hold create acct1 acct2 1 --tx-id stay -q"
     assert [ask(line).err, ask(line).err] == ["", ""]

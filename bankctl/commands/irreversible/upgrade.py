@@ -18,6 +18,8 @@ def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes
     def foresee() -> Forecast:
         version = admin.upgrade(dry_run=True, timeout_s=context.left_s()).version
         present = admin.node_status(timeout_s=context.left_s()).cluster_version
+        if dry_run:
+            warn_if_not_newest(context, version)
         if version <= present:
             return Forecast(f"The cluster has version {version} already.", changes=False)
         return Forecast(
@@ -33,8 +35,13 @@ def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes
         "the upgrade", ask="bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
     ):
         raised = admin.upgrade(timeout_s=context.left_s())
-    if raised.version < CLUSTER_VERSION_NEWEST:
-        context.printer.warn(f"the nodes need a newer bankd for cluster version {CLUSTER_VERSION_NEWEST}")
+    warn_if_not_newest(context, raised.version)
     text = f"the cluster has version {raised.version}   index {raised.index}   {stopwatch}"
     context.conclude(Record(UPGRADE, {"cluster_version": raised.version, "index": raised.index}, text))
     return Exit.OK
+
+
+def warn_if_not_newest(context: CommandContext, version: int) -> None:
+    """If no node has the new program yet, the command succeeds, although the user probably expects more."""
+    if version < CLUSTER_VERSION_NEWEST:
+        context.printer.warn(f"the nodes need a newer bankd for cluster version {CLUSTER_VERSION_NEWEST}")
