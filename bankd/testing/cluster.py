@@ -102,7 +102,7 @@ class _Clock:
         if (time := checked_time("the time", time)) < self.now:
             raise ValueError(
                 f"the clock of a bank never goes back, and {time} is before {self.now} "
-                "(begin earlier with @pytest.mark.bank(start=...))"
+                "(give the bank an earlier start=..., under pytest with @pytest.mark.bank)"
             )
         return time
 

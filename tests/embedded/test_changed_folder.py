@@ -60,6 +60,8 @@ def wait_until_closed(bank):
 
 
 def fill_segments(bank, folder, count):
+    bank.create_account("ann", initial_balance=100)
+    bank.create_account("bob")
     while len(segments(folder)) < count:
         bank.transfer_many([REFUSED] * 1000)
 
@@ -135,15 +137,15 @@ def test_moved_bank_leaves_the_new_bank_at_its_path_alone(folder, checks_never):
         (lambda folder: os.truncate(segments(folder)[0], 512), ".wal was cut"),
     ],
 )
-def test_idle_bank_closes_if_a_start_would_fail(folder, checks_often, change, words):
-    with open_bank(folder, settings=SMALL_SEGMENTS) as bank:
+def test_idle_bank_closes_if_a_start_would_fail(tmp_path, checks_often, change, words):
+    with open_bank(folder := tmp_path / "bank", settings=SMALL_SEGMENTS) as bank:
         fill_segments(bank, folder, 2)
         change(folder)
         assert words in wait_until_closed(bank)
 
 
-def test_deleted_snapshots_are_replaced_and_nothing_is_lost(folder, checks_often):
-    with open_bank(folder, settings=SMALL_SEGMENTS) as bank:
+def test_deleted_snapshots_are_replaced_and_nothing_is_lost(tmp_path, checks_often):
+    with open_bank(folder := tmp_path / "bank", settings=SMALL_SEGMENTS) as bank:
         fill_segments(bank, folder, 4)
         for _ in range(2):
             bank.transfer("ann", "bob", 1)

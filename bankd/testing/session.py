@@ -1,0 +1,160 @@
+"""Start the bank of one test, hand out its clients, and end it. This needs no test framework."""
+
+import os
+import select
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from datetime import datetime
+from functools import partial
+from types import TracebackType
+from typing import Final, Generic, Self, TypeVar
+
+from bankd.errors import CannotEmbed
+
+if sys.platform == "win32":
+    raise CannotEmbed("the bank of a test needs Linux or macOS (on Windows use WSL)")
+if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
+    raise CannotEmbed("the bank of a test cannot run under gevent or eventlet (test without monkey patching)")
+
+from bankd.client.core.arguments import whole
+from bankd.testing.clients import FaultyBank, MemoryBank, SyncFaultyBank, SyncMemoryBank
+from bankd.testing.cluster import START, Cluster
+from bankd.testing.faults import FaultPlan
+
+__tracebackhide__ = True  # pytest leaves this module out of the traceback of a test's error.
+
+C = TypeVar("C")
+
+SEED_VARIABLE: Final = "BANKD_SEED"
+LINES_MAX: Final = 20  # of the faults' log, in the report of a failure
+
+
+class UnusedFault(AssertionError):
+    """A test has planned a fault in vain, so it has not tested what it says."""
+
+
+class SeedInvalid(ValueError):
+    """The variable BANKD_SEED is not a number."""
+
+
+class Session:
+    """The bank of one test, for the length of a `with` block. It has three nodes if it is faulty, and otherwise one.
+
+    `command` is what runs the test again, if that is known. The other arguments are those of `open_faulty_bank`.
+    """
+
+    def __init__(self, *, is_faulty: bool, start: datetime = START, seed: int | None = None, command: str = "") -> None:
+        self._command = command
+        self._has_failed = False
+        self._cluster = Cluster(nodes=3 if is_faulty else 1, start=start, seed=_seed(seed))
+        self._faults = FaultPlan(self._cluster) if is_faulty else None
+
+    def __enter__(self) -> Self:
+        with ExitStack() as undo:
+            undo.callback(self._cluster.stepper.close)
+            self._cluster.stepper.run(self._cluster.start)
+            undo.pop_all()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """End the bank. Raises UnusedFault, unless the test has failed already."""
+        if error is not None:
+            self.failed(error)
+        self._cluster.stepper.close()
+        if self._faults is not None and not self._has_failed and (unused := self._faults.unused):
+            raise UnusedFault(
+                f"no call met the fault {unused[0]} (does the code write through the faulty bank? "
+                "For reads give reads=True; faults.clear() forgets a fault)"
+            )
+
+    def bank(self) -> SyncMemoryBank:
+        return SyncMemoryBank(self._cluster)
+
+    def async_bank(self) -> MemoryBank:
+        return MemoryBank(self._cluster)
+
+    def faulty_bank(self) -> SyncFaultyBank:
+        assert self._faults is not None, "the bank is faulty"
+        return SyncFaultyBank(self._cluster, self._faults)
+
+    def async_faulty_bank(self) -> FaultyBank:
+        assert self._faults is not None, "the bank is faulty"
+        return FaultyBank(self._cluster, self._faults)
+
+    def failed(self, error: BaseException) -> None:
+        """Add the faults that have happened to the test's error, and how to repeat them."""
+        self._has_failed = True
+        if self._faults is None or not (log := self._faults.log):
+            return
+        title = "faults:" if len(log) <= LINES_MAX else f"the last {LINES_MAX} of {len(log)} faults:"
+        variable = f"{SEED_VARIABLE}={self._cluster.seed}"
+        how = f"{variable} {self._command}" if self._command else f"set {variable}"
+        error.add_note("\n".join([title, *(f"  {line}" for line in log[-LINES_MAX:]), f"to repeat this run: {how}"]))
+
+
+def _seed(given: object) -> int:
+    if text := os.environ.get(SEED_VARIABLE):
+        if not text.isdecimal():
+            raise SeedInvalid(f"{SEED_VARIABLE} must be a whole number, such as 42, not {text!r}")
+        return int(text)
+    return int.from_bytes(os.urandom(4)) if given is None else whole("seed", given)
+
+
+class Opening(Generic[C]):
+    """A context manager that gives a client of a new bank. `with` and `async with` do the same."""
+
+    def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: datetime, seed: int | None) -> None:
+        self._new_session = partial(Session, is_faulty=is_faulty, start=start, seed=seed)
+        self._client = client
+        self._entered: list[Session] = []
+
+    def __enter__(self) -> C:
+        self._entered.append(self._new_session().__enter__())
+        return self._client(self._entered[-1])
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._entered.pop().__exit__(kind, error, trace)
+
+    async def __aenter__(self) -> C:
+        return self.__enter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.__exit__(kind, error, trace)
+
+
+def open_memory_bank(*, start: datetime = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
+    """Return a context manager for a new bank in memory, with one node. It gives a blocking client with a `clock`.
+
+    Args:
+      start: what the bank's clock shows at first.
+      seed: decides the ids that the client makes. The default is a new one each time. BANKD_SEED wins over both.
+    """
+    return Opening(Session.bank, is_faulty=False, start=start, seed=seed)
+
+
+def open_faulty_bank(*, start: datetime = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
+    """Do the same for three nodes. The client also has `faults`, and `seed` also decides which ones are drawn.
+
+    An error that leaves the block gets a note with the faults that have happened, and with the seed.
+
+    Raises:
+      AssertionError: at the end of the block, if no call has met a fault that was planned.
+    """
+    return Opening(Session.faulty_bank, is_faulty=True, start=start, seed=seed)
+
+
+def open_memory_bank_async(*, start: datetime = START, seed: int | None = None) -> Opening[MemoryBank]:
+    """This is `open_memory_bank` with an async client, which works in every event loop."""
+    return Opening(Session.async_bank, is_faulty=False, start=start, seed=seed)
+
+
+def open_faulty_bank_async(*, start: datetime = START, seed: int | None = None) -> Opening[FaultyBank]:
+    """This is `open_faulty_bank` with an async client, which works in every event loop."""
+    return Opening(Session.async_faulty_bank, is_faulty=True, start=start, seed=seed)
