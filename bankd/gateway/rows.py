@@ -18,12 +18,8 @@ from bankd.client.core.transfers import needed_features
 from bankd.core.ledger.commands import SubmitTransfers, concatenate
 from bankd.errors import BankError, Refusal
 from bankd.grpc_api.shared_answers import transaction_answers, transfer_answers
-from bankd.wire.client_codec import (
-    decode_submit_transfers,
-    encode_submit_transfers,
-    without_repeated_transactions,
-    without_repeats,
-)
+from bankd.wire.call_table import RPCS
+from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Feature, Method
 
@@ -38,22 +34,17 @@ class SharedRequest(Generic[T]):
 
     method: Method
     body: bytes
-    features: Feature
     split: Callable[[bytes], list[T]]
-    without_repeats: Callable[[bytes], bytes]
+    features: Feature
 
     def validate(self) -> None:
         return None
 
     def call(self) -> Call[list[T]]:
-        again = self._split_again
-        return Call(self.method, self.body, self.split, write=True, features=self.features, decode_again=again)
+        return Call(self.method, self.body, self.split, write=True, features=self.features)
 
     def failed(self, error: BankError) -> list[T]:
         raise error
-
-    def _split_again(self, body: bytes) -> list[T]:
-        return self.split(self.without_repeats(body))
 
 
 @attrs.define(eq=False, kw_only=True)
@@ -67,7 +58,7 @@ class TransferRow(Row[bytes | Refusal]):
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes | Refusal]:
         batch = concatenate([row.command for row in rows])
         body, split = encode_submit_transfers(*batch.columns), partial(_split_transfers, batch)
-        return SharedRequest(cls.method, body, needed_features(batch), split, without_repeats)
+        return SharedRequest(cls.method, body, split, needed_features(batch))
 
     def lone_call(self) -> Call[list[bytes | Refusal]]:
         return self.batch([self]).call()
@@ -88,8 +79,8 @@ class TransactionRow(Row[bytes]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
         bodies = [row.body for row in rows]
-        split, features = partial(transaction_answers, bodies), Feature.TRANSACTIONS
-        return SharedRequest(cls.method, b"".join(bodies), features, split, without_repeated_transactions)
+        split, features = partial(transaction_answers, bodies), RPCS[cls.method].feature
+        return SharedRequest(cls.method, b"".join(bodies), split, features)
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:

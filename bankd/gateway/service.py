@@ -35,7 +35,6 @@ from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our
 from bankd.grpc_api.errors import to_refusal
 from bankd.pb import ledger_pb2
 from bankd.wire.call_table import RPCS
-from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.reads import Read
@@ -77,14 +76,14 @@ class BankGateway:
                 )
                 return self._gather(row, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns):
-                batch = _write(method, body, columns.tx_ids[0], needed_features(columns), without_repeats)
+                batch = _write(method, body, columns.tx_ids[0], needed_features(columns))
                 return self._forward(batch, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
                 since = version_of_legs(only.legs)
                 lone = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
                 return self._gather(lone, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=transactions)):
-                batch = _write(method, body, transactions[0].tx_id, Feature.TRANSACTIONS, without_repeated_transactions)
+                batch = _write(method, body, transactions[0].tx_id)
                 return self._forward(batch, timeout_s, answer)
             case Write(command=CreateAccount(request_id=None) as command):
                 return self._create_unnamed(command, body, timeout_s, answer)
@@ -115,7 +114,7 @@ class BankGateway:
         else:
             idempotency_key = self._id_prefix + self._client.make_id()
             body += request_id_field(idempotency_key)
-        opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key, NO_FEATURES, without_repeated_opening)
+        opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key)
         pending = self._client.submit(opening, timeout_s)
         return self._wait(pending, partial(_opened, command, pending), answer)
 
@@ -159,9 +158,9 @@ class _Waiter:
         self._answer(answer)
 
 
-def _write(method: Method, body: bytes, key: str, features: Feature, again: Callable[[bytes], bytes]) -> Call[bytes]:
-    """Return the call for a write that travels alone. `again` makes its answer if an earlier try may have arrived."""
-    return Call(method, body, bytes, idempotency_key=key, write=True, features=features, decode_again=again)
+def _write(method: Method, body: bytes, key: str, of_columns: Feature = NO_FEATURES) -> Call[bytes]:
+    """Return the call for a write that travels alone."""
+    return Call(method, body, bytes, idempotency_key=key, write=True, features=RPCS[method].feature | of_columns)
 
 
 def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:

@@ -10,6 +10,7 @@ to what was asked, raises ProtocolError, and the connection that brought it must
 from typing import Any, Final, TypeVar, assert_never
 
 from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 
 from bankd.core.ledger.commands import AccountCreated, AccountRecord, RowDetail, TransferRecord, TransfersDone
 from bankd.core.ledger.queries import (
@@ -37,8 +38,9 @@ from bankd.types import (
     TxId,
 )
 from bankd.wire.by_name import Converter, to_value
-from bankd.wire.call_table import RPC_OF
+from bankd.wire.call_table import RPC_OF, RPCS
 from bankd.wire.commands import submit_transfers_request
+from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.protobuf import known, parse
 from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_outcome, decode_row
@@ -78,15 +80,6 @@ def encode_create_account(account: str, initial_balance: int = 0, request_id: st
 def decode_create_account(body: bytes) -> AccountCreated:
     response = parse(bank_pb2.CreateAccountResponse, body)
     return AccountCreated(response.success, LogIndex(response.index), response.limit_exceeded, response.repeated)
-
-
-def without_repeated_opening(body: bytes) -> bytes:
-    """The answer to an opening that was sent again because an answer was lost: the first request may have
-    recorded it.
-    """
-    response = parse(bank_pb2.CreateAccountResponse, body)
-    response.repeated = False
-    return response.SerializeToString()
 
 
 def encode_submit_transfers(*columns: Any) -> bytes:
@@ -138,22 +131,20 @@ def decode_transfer(body: bytes) -> TransfersDone:
     )
 
 
-def without_repeats(body: bytes) -> bytes:
-    """The answer to a batch that was sent again because an answer was lost: its transfers may have been recorded by the
-    first request.
+def without_repeats(method: Method, body: bytes) -> bytes:
+    """Clear `repeated` in the answer to a write that was sent again because an answer was lost.
+
+    The lost try of this very call may have recorded the write, so to its caller it is no repeat.
     """
-    response = parse(ledger_pb2.SubmitTransfersResponse, body)
-    for detail in response.details:
-        detail.repeated = False
-    return response.SerializeToString()
-
-
-def without_repeated_transactions(body: bytes) -> bytes:
-    """Do for the answer to transactions what `without_repeats` does for transfers."""
-    response = parse(ledger_pb2.SubmitTransactionsResponse, body)
-    for outcome in response.outcomes:
+    response: Any = parse(GetMessageClass(RPCS[method].descriptor.output_type), body)
+    if method is Method.SUBMIT_TRANSFERS:
+        outcomes = response.details
+    else:
+        outcomes = response.outcomes if method is Method.SUBMIT_TRANSACTIONS else [response]
+    for outcome in outcomes:
         outcome.repeated = False
-    return response.SerializeToString()
+    cleared: bytes = response.SerializeToString()
+    return cleared
 
 
 # Reads: each answer comes with the index that it reflects and its age in milliseconds

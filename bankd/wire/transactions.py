@@ -94,23 +94,17 @@ def _decode_leg(message: pb.Leg) -> Leg:
     return Leg(kind, values.pop("account", ""), values=packed_values(values))
 
 
-def _decode_limit(message: bank_pb2.VelocityLimit) -> Limit:
-    amount, count = [getattr(message, name) if message.HasField(name) else None for name in ("amount", "count")]
-    return Limit(message.direction, message.period, amount, count, message.utc_offset_minutes)
-
-
 def decode_use(message: bank_pb2.VelocityUse) -> LimitUse:
-    return LimitUse(_decode_limit(message.limit), message.amount, message.count, message.resets_ns)
+    return to_value(LimitUse, message)
 
 
 def use_message(use: LimitUse) -> bank_pb2.VelocityUse:
-    limit = to_message(bank_pb2.VelocityLimit, use.limit)
-    return bank_pb2.VelocityUse(limit=limit, amount=use.amount, count=use.count, resets_ns=use.resets_ns)
+    return to_message(bank_pb2.VelocityUse, use)
 
 
 def _packed_limits(message: pb.VelocityLimits) -> str:
     """One limit too many makes the text invalid, so no more are read: a request has room for over 100,000."""
-    return pack_limits(map(_decode_limit, message.limits[: VELOCITY_LIMITS_MAX + 1]))
+    return pack_limits([to_value(Limit, one) for one in message.limits[: VELOCITY_LIMITS_MAX + 1]])
 
 
 def _limits_message(packed: str) -> pb.VelocityLimits:

@@ -75,11 +75,8 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
             raise to_error(not_opened(account, created))
         return Account(account, initial_balance, initial_balance, created.index, 0, created.index, created.repeated)
 
-    def decode_again(body: bytes) -> Account:
-        return decode(codec.without_repeated_opening(body))
-
     body = codec.encode_create_account(account, initial_balance, request_id)
-    return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True, decode_again=decode_again)
+    return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
 
 
 def read_call(

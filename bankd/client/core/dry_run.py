@@ -15,9 +15,10 @@ from bankd.client.core.refusals import id_conflict
 from bankd.core.ledger.commands import RequestConflict, SubmitTransactions
 from bankd.core.ledger.excerpt import Names, Write, weight
 from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, LogIndex, ReadMode
+from bankd.wire.call_table import RPCS
 from bankd.wire.client_codec import encode_read_mode
 from bankd.wire.dry_run import decode_dry_response, encode_dry_request
-from bankd.wire.methods import Feature, Method
+from bankd.wire.methods import Method
 
 
 class Step(NamedTuple):
@@ -45,7 +46,7 @@ class DryRunRequests:
             carried = {key: self._carried.pop(key) for key in named}
             calls = [(step.call.method, step.call.body) for step in steps]
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
-            features = reduce(or_, [step.call.features for step in steps], Feature.TRANSACTIONS)
+            features = reduce(or_, [step.call.features for step in steps], RPCS[Method.DRY_RUN].feature)
             yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=features)
 
     def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:

@@ -43,17 +43,17 @@ class Opening:
         return None
 
     def call(self) -> Call[list[Account | BankError]]:
-        lone, again = self._lone, self._decode_again
-        return Call(lone.method, lone.body, self._decode, lone.idempotency_key, write=True, decode_again=again)
+        lone = self._lone
+        return Call(lone.method, lone.body, self._decode, lone.idempotency_key, write=True)
 
     def failed(self, error: BankError) -> list[Account | BankError]:
         return [error]
 
     def _decode(self, body: bytes) -> list[Account | BankError]:
-        return _outcome(self._lone.decode, body)
-
-    def _decode_again(self, body: bytes) -> list[Account | BankError]:
-        return _outcome(self._lone.decode_again or self._lone.decode, body)
+        try:
+            return [self._lone.decode(body)]
+        except (AccountExists, LimitExceeded) as error:
+            return [error.with_traceback(None)]
 
 
 def openings(requests: Iterable[AccountRequest], make_id: Callable[[], str]) -> Iterator[Opening]:
@@ -69,10 +69,3 @@ def openings(requests: Iterable[AccountRequest], make_id: Callable[[], str]) -> 
         except TypeError as error:
             raise TypeError(f"row {row}: {error}") from None
         yield Opening(CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id)), call)
-
-
-def _outcome(decode: Callable[[bytes], Account], body: bytes) -> list[Account | BankError]:
-    try:
-        return [decode(body)]
-    except (AccountExists, LimitExceeded) as error:
-        return [error.with_traceback(None)]

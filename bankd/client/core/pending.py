@@ -11,7 +11,8 @@ import attrs
 
 from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError
-from bankd.wire.methods import NO_FEATURES, Feature, Method
+from bankd.wire.client_codec import without_repeats
+from bankd.wire.methods import NO_FEATURES, WRITES, Feature, Method
 
 if TYPE_CHECKING:
     from bankd.tracing.client import CallSpan  # OpenTelemetry is loaded only by programs that use it
@@ -35,7 +36,6 @@ class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is chea
       resend: whether the call takes effect only once if it is sent twice. Only then is it sent again while in doubt.
       features: what a node must announce to be sent this call.
       traced: false for calls that a program repeats forever by itself, since each would be a trace of its own.
-      decode_again: replaces `decode` if an earlier try may have taken effect.
       for_node: returns the call to send in its place to a node with these features. Both must have `features`.
     """
 
@@ -47,7 +47,6 @@ class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is chea
     resend: bool = True
     features: Feature = NO_FEATURES
     traced: bool = True
-    decode_again: Callable[[bytes], T] | None = None
     for_node: "Callable[[int], Call[T]] | None" = None
 
 
@@ -111,8 +110,9 @@ class Request(RetryState):
 
     def decode(self, body: bytes) -> Sequence[object]:
         """Return one result for each of `pendings`."""
-        again = self.call.decode_again if self.in_doubt else None
-        result = (again or self.call.decode)(body)
+        if self.in_doubt and self.call.method in WRITES:
+            body = without_repeats(self.call.method, body)
+        result = self.call.decode(body)
         return (result,) if self.rebuild is None else result
 
     def drop_finished_callers(self) -> None:

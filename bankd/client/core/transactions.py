@@ -26,9 +26,9 @@ from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone, e
 from bankd.core.ledger.leg_validation import validate_transaction
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
-from bankd.wire.client_codec import without_repeated_transactions
+from bankd.wire.call_table import RPCS
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.methods import Feature, Method
+from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
 
@@ -74,12 +74,8 @@ class TransactionBatch:
         return None
 
     def call(self) -> Call[list[Transaction]]:
-        method, features = Method.SUBMIT_TRANSACTIONS, Feature.TRANSACTIONS
-        return Call(method, self.body, self.decode, write=True, features=features, decode_again=self.decode_again)
-
-    def decode_again(self, body: bytes) -> list[Transaction]:
-        """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
-        return self.decode(without_repeated_transactions(body))
+        rpc = RPCS[Method.SUBMIT_TRANSACTIONS]
+        return Call(rpc.method, self.body, self.decode, write=True, features=rpc.feature)
 
     def decode(self, body: bytes) -> list[Transaction]:
         return self.read(decode_transactions_done(body, len(self.transactions)))

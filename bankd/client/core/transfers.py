@@ -22,7 +22,7 @@ from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, valida
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
-from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers, without_repeats
+from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
 from bankd.wire.methods import COLUMN_FEATURES, Feature, Method
@@ -71,8 +71,7 @@ class TransferRow(Row[Transfer]):
             and ids.isprintable()
         ):
             body = encode_lone_transfer(tx_id, source, target, amount)
-            again = partial(_decode_again, self)
-            return Call(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True, decode_again=again)
+            return Call(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True)
         return None
 
 
@@ -92,8 +91,7 @@ class TransferBatch:
         """Return the call whose result `read` makes of the answer."""
         rows, features = len(self.command), needed_features(self.command)
         body, decode = encode_submit_transfers(*self.command.columns), partial(_decode, read, rows)
-        again = partial(_decode_retry, read, rows)
-        return Call(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features, decode_again=again)
+        return Call(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
         """Return each row's result. All are made as successes of this log entry, and the exceptions are corrected."""
@@ -174,21 +172,12 @@ def _decode(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
     return read(decode_submit_transfers(body, rows))
 
 
-def _decode_retry(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
-    """Decode the answer to a retry. No result is `repeated`, because our own lost try may have recorded it."""
-    return _decode(read, rows, without_repeats(body))
-
-
 def _decode_lone(row: TransferRow, body: bytes) -> list[Transfer]:
     committed = decode_committed(body)
     if committed is None:
         return _decode(row.batch([row]).read, 1, body)
     index, time_ns = committed
     return [new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns)]
-
-
-def _decode_again(row: TransferRow, body: bytes) -> list[Transfer]:
-    return _decode_retry(row.batch([row]).read, 1, body)
 
 
 def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:

@@ -10,8 +10,6 @@ from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, Submit
 from bankd.errors import BankError, OutcomeUnknown, Refusal
 from bankd.grpc_api.backend import Answer, opening_unknown, request_id_field
 from bankd.grpc_api.errors import to_refusal
-from bankd.pb import bank_pb2
-from bankd.wire.client_codec import without_repeated_opening, without_repeated_transactions, without_repeats
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import Write, decode_request
 
@@ -49,20 +47,6 @@ class Call(RetryState):
                 self.opening = command
                 if command.request_id is None:
                     self.body += request_id_field(id_prefix + make_id())
-
-    def as_first_answer(self, body: bytes) -> bytes:
-        """Clear `repeated` in the answer to a retry: an earlier try of this very call may have recorded the write."""
-        if self.method is Method.CREATE_ACCOUNT:
-            return without_repeated_opening(body)
-        if self.method is Method.SUBMIT_TRANSFERS:
-            return without_repeats(body)
-        if self.method is Method.SUBMIT_TRANSACTIONS:
-            return without_repeated_transactions(body)
-        if self.method is Method.TRANSFER:
-            response = bank_pb2.TransferResponse.FromString(body)
-            response.repeated = False
-            return response.SerializeToString()
-        return body
 
     def explain(self, error_for: ErrorFor) -> Refusal:
         """Return why the call has no result, in the caller's words."""

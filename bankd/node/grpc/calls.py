@@ -42,6 +42,7 @@ from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import STARTING, Health
 from bankd.tracing.setup import is_on
+from bankd.wire.client_codec import without_repeats
 from bankd.wire.methods import WRITES, Method
 
 CALLERS_MAX: Final = 1000  # beyond so many, callers without a call in progress are forgotten
@@ -278,7 +279,7 @@ class NodeCalls:
     def _take_answer(self, call: Call, part: Part) -> None:
         if isinstance(part, bytes):
             self._lost_leader = self._lost_leader and call.method not in WRITES
-            answer = call.as_first_answer(part) if call.in_doubt else part
+            answer = without_repeats(call.method, part) if call.in_doubt else part
             self._end(call)
             call.answer(answer)
         elif part is not None:

@@ -17,7 +17,6 @@ from bankd.client.core.transfers import TransferBatch
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransactionDone, TransfersDone
 from bankd.errors import BankError, InvalidArgument
 from bankd.types import BATCH_LEGS_MAX, ROW_ID_CONFLICT
-from bankd.wire.client_codec import without_repeated_transactions
 from bankd.wire.transactions import decode_transactions_done
 
 
@@ -33,9 +32,7 @@ class DatedBatch:
 
     def call(self) -> Call[list[TransfersDone | BankError]]:
         sent = self._sent.call()
-        return Call(
-            sent.method, sent.body, self._decode, write=True, features=sent.features, decode_again=self._decode_again
-        )
+        return Call(sent.method, sent.body, self._decode, write=True, features=sent.features)
 
     def failed(self, error: BankError) -> list[TransfersDone | BankError]:
         return [error]
@@ -46,9 +43,6 @@ class DatedBatch:
         statuses = bytes([ROW_ID_CONFLICT if one.reason is None else one.reason.status for one in done.outcomes])
         details = dict(enumerate(map(_detail, done.outcomes)))
         return [TransfersDone(last.index, last.time_ns, statuses, details, done.currencies)]
-
-    def _decode_again(self, body: bytes) -> list[TransfersDone | BankError]:
-        return self._decode(without_repeated_transactions(body))
 
 
 def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) -> Iterator[DatedBatch]:
