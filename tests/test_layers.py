@@ -117,7 +117,11 @@ MAY_IMPORT = {
     },
     "export": VALUES | {"client", "core.ledger", "os_files", "snapshot", "storage", "wire"},
     "seal": VALUES | {"core.ledger", "export.sources", "file_errors", "storage.history", "textfile"},
-    "simulator.history": VALUES,
+    # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
+    "simulator.reference": frozenset({"core.ledger.commands", "core.ledger.queries", "types"})
+    | {f"core.labels.{name}" for name in ("pack_labels", "unpack_labels")}
+    | {f"core.velocity.{name}" for name in ("Limit", "LimitUse", "pack_use", "unpack_limits")},
+    "simulator.history": VALUES | {"simulator.reference.limits", "simulator.reference.rules"},
     "simulator.world": VALUES
     | CORE
     | {
@@ -126,6 +130,7 @@ MAY_IMPORT = {
         "node.peers.address_book",
         "node.peers.data_loss",
         "simulator.history",
+        "simulator.reference",
         "snapshot",
         "storage",
         "wire",
@@ -180,15 +185,21 @@ FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
     | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors", "shell"}
+    | {"simulator.reference"}
     | CORE
 )
 PURE_MODULES = frozenset({
     "__future__", "abc", "array", "attrs", "bisect", "collections", "enum", "fastcrc", "functools", "hashlib",
     "heapq", "itertools", "math", "operator", "re", "struct", "textwrap", "types", "typing", "unicodedata", "zlib",
 })  # fmt: skip
-# The simulated disk knows paths as names, and the judges use the calendar of `datetime`, but not its clock.
+# The simulated disk knows paths as names, and the reference bank uses the calendar of `datetime`, but not its clock.
 # A result of the clients in core.velocity only names the type `datetime`.
-ALSO_PURE = {"simulator.world": {"pathlib", "datetime"}, "core.velocity": {"datetime"}, "auth": {"base64", "tomllib"}}
+ALSO_PURE = {
+    "simulator.reference": {"copy", "datetime"},
+    "simulator.world": {"pathlib", "datetime"},
+    "core.velocity": {"datetime"},
+    "auth": {"base64", "tomllib"},
+}
 IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval", "__import__"})
 EXCUSED = {
     "bankd/core/ledger/state/transfer_index.py": {"hash"}

@@ -31,9 +31,8 @@ from tests.core.ledger.bank import Bank, create
 
 ROOT = Path(__file__).resolve().parents[2]
 SIMPLE_BANKS = [
-    ROOT / "tests/core/ledger/naive_bank.py",
-    ROOT / "tests/core/ledger/naive_input.py",
-    *(ROOT / f"bankd/simulator/world/judges/state/{name}.py" for name in ("bank", "books", "validity", "reads")),
+    *sorted(ROOT.glob("bankd/simulator/reference/*.py")),
+    ROOT / "bankd/simulator/world/judges/state/bank.py",
 ]
 GIVEN = [column for column in OPTIONAL if column.name != "reverses"]  # `reverse` fills that one in itself
 STARS = Column(99, "stars", "stars", Kind.NUMBER, 9, since=1)

@@ -30,9 +30,9 @@ Money is what makes this fast. A register only says who wrote last. A balance is
 to it.
 
 That holds for plain transfers only. In both checkers, the parts of a history that have transactions or holds take
-the steps in `legs/`.
+the steps in `legs/`, with the rules of the reference bank (`simulator/reference`).
 
 No rule of the bank is shared with `bankd.core.ledger`, which the checkers would otherwise repeat the mistakes of. The
-two checkers have their own rules as well. Only answers without a log index (`effects.py`, `readings.py`) and
-transactions are judged by the same code.
+two checkers have their own rules for plain transfers. Only answers without a log index (`effects.py`, `readings.py`)
+and transactions are judged by the same code.
 """

@@ -24,7 +24,7 @@ from collections.abc import Iterator, Sequence
 import attrs
 
 from bankd.simulator.history.bank import Answer, Bank
-from bankd.simulator.history.calls import Call, Part, agrees
+from bankd.simulator.history.calls import HistoryCall, Part, agrees
 from bankd.simulator.history.legs.bank import FullBank
 from bankd.simulator.history.real_time import NEVER
 
@@ -58,7 +58,7 @@ class AllOrders:
     _left: list[list[State]] = attrs.field(factory=list)  # by number of returns passed: entered, and maybe left
     farthest: int = -1  # the return that was never passed
     last: State = attrs.Factory(lambda own: State(own.part.bank()), takes_self=True)  # before it, or after all returns
-    _calls: dict[int, Call] = attrs.field(factory=dict)
+    _calls: dict[int, HistoryCall] = attrs.field(factory=dict)
 
     def has_right_order(self) -> bool:
         """Whether some way leads past every return. Raises WorkExhausted."""
@@ -134,7 +134,7 @@ class AllOrders:
                 return False
         return left.bank.fingerprint == state.bank.fingerprint
 
-    def _idle_ordered(self, state: State, in_progress: Sequence[Call]) -> State:
+    def _idle_ordered(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
         """With every call in order that changes nothing and gets its answer here."""
         for call in in_progress:
             if call.result is not None and call.number not in state.ordered:
@@ -143,7 +143,7 @@ class AllOrders:
                     state = after
         return state
 
-    def _ordered(self, state: State, call: Call) -> State | None:
+    def _ordered(self, state: State, call: HistoryCall) -> State | None:
         """With this call put in order, if it can be."""
         if call.number in state.ordered:
             return state
@@ -163,6 +163,6 @@ class AllOrders:
                 return None
         return State(bank, state.ordered | {call.number}, state.guessed)
 
-    def _without(self, call: Call, state: State) -> State:
+    def _without(self, call: HistoryCall, state: State) -> State:
         """Past its return, a call is in every state: it need not be remembered."""
         return State(state.bank, state.ordered - {call.number}, state.guessed)

@@ -56,7 +56,7 @@ _OPENING_FIELDS: Final = ("", "account", "initial_balance")
 
 
 @attrs.frozen(eq=False)
-class Call:
+class HistoryCall:
     """`number` is the record's place in the history. `result` is None, and `return_ns` too, for an unknown outcome."""
 
     number: int
@@ -68,7 +68,7 @@ class Call:
     index: int | None = None  # of the state that was read, where the answer says so
     asked_again: bool = False  # another call carries or asks for one of its ids
     codes: frozenset[Name] = frozenset()  # the currencies among its names that any call named with one of its ids
-    together: tuple["Call", ...] = ()  # further reads of the same state, between which nothing can come
+    together: tuple["HistoryCall", ...] = ()  # further reads of the same state, between which nothing can come
 
     @property
     def rows(self) -> int:
@@ -90,7 +90,7 @@ class Call:
 class Part:
     """Connected calls in the order of time. `returns`: the calls that returned, by return."""
 
-    calls: list[Call]
+    calls: list[HistoryCall]
     times: Times  # of the whole history
 
     @cached_property
@@ -102,18 +102,18 @@ class Part:
         return Bank() if self.is_plain else FullBank(self.times)
 
     @cached_property
-    def returns(self) -> list[Call]:
+    def returns(self) -> list[HistoryCall]:
         return sorted(
             [call for call in self.calls if call.return_ns is not None], key=lambda call: (call.return_ns, call.number)
         )
 
-    def related(self, number: int) -> list[Call]:
+    def related(self, number: int) -> list[HistoryCall]:
         """The calls in progress at this return that are connected with it. The others can be put in order later.
 
         Those that return first come first, which is often their order.
         """
         names = set(self.returns[number].names)
-        left, related = self._in_progress[number], list[Call]()
+        left, related = self._in_progress[number], list[HistoryCall]()
         while near := [call for call in left if not names.isdisjoint(call.names)]:
             related += near
             left = [call for call in left if names.isdisjoint(call.names)]
@@ -121,11 +121,11 @@ class Part:
         return sorted(related, key=lambda call: (call.return_ns is None, call.return_ns or call.call_ns, call.number))
 
     @cached_property
-    def _in_progress(self) -> list[list[Call]]:
+    def _in_progress(self) -> list[list[HistoryCall]]:
         """For each return, all calls made before it that had not returned earlier, in the order of the calls."""
         by_call = sorted(self.calls, key=lambda call: (call.call_ns, call.number))
-        current: list[Call] = []
-        windows: list[list[Call]] = []
+        current: list[HistoryCall] = []
+        windows: list[list[HistoryCall]] = []
         made = 0
         for returning in self.returns:
             assert returning.return_ns is not None
@@ -137,7 +137,7 @@ class Part:
         return windows
 
 
-def is_plain(call: Call | Record) -> bool:
+def is_plain(call: HistoryCall | Record) -> bool:
     """Whether only balances decide it, as long as all other calls of its part are plain, too."""
     operation, result = call.operation, call.result
     if type(result) is BalanceFound:
@@ -164,7 +164,7 @@ def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[lis
     return parts, len(records) - len(calls)
 
 
-def _call(number: int, record: Record, all_reads: bool) -> Call | None:
+def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
@@ -175,7 +175,9 @@ def _call(number: int, record: Record, all_reads: bool) -> Call | None:
     if isinstance(operation, Move) and isinstance(result, Moved) and ROW_MALFORMED in result.statuses:
         well_formed = [row for row, status in enumerate(result.statuses) if status != ROW_MALFORMED]
         operation, result = _some_rows(operation, result, well_formed)
-    return Call(number, operation, record.call_ns, record.return_ns, result, frozenset(_names(operation)), record.index)
+    return HistoryCall(
+        number, operation, record.call_ns, record.return_ns, result, frozenset(_names(operation)), record.index
+    )
 
 
 def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Move, Moved]:
@@ -188,7 +190,7 @@ def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Mov
     return move, Moved(statuses, *map(picked, (result.decided, result.available, result.differs, result.reasons)))
 
 
-def rows_of(call: Call, rows: Sequence[int]) -> Call:
+def rows_of(call: HistoryCall, rows: Sequence[int]) -> HistoryCall:
     """An answered batch with only these rows, and without the indexes at which they were decided."""
     assert isinstance(call.operation, Move)
     assert isinstance(call.result, Moved)
@@ -229,7 +231,7 @@ def _names(operation: Operation) -> Iterable[Name]:
             yield "transfer", tx_id
 
 
-def _with_codes_of_their_ids(calls: Sequence[Call]) -> list[Call]:
+def _with_codes_of_their_ids(calls: Sequence[HistoryCall]) -> list[HistoryCall]:
     """Whether a retry is a conflict can depend on a code that only the first try named (K25). So all tries get it."""
     codes: dict[Name, set[Name]] = defaultdict(set)
     for call in calls:
@@ -240,12 +242,12 @@ def _with_codes_of_their_ids(calls: Sequence[Call]) -> list[Call]:
     return [attrs.evolve(call, names=call.names | its, codes=its) for call, its in zip(calls, own, strict=True)]
 
 
-def _opening_shows(calls: Iterable[Call]) -> bool:
+def _opening_shows(calls: Iterable[HistoryCall]) -> bool:
     read = any(isinstance(call.operation, Balance) and call.operation.account == OPENING_ACCOUNT for call in calls)
     return read or sum(call.operation.balance for call in calls if isinstance(call.operation, Open)) > BALANCE_MAX
 
 
-def _asked_again(calls: Iterable[Call]) -> list[Call]:
+def _asked_again(calls: Iterable[HistoryCall]) -> list[HistoryCall]:
     carriers = Counter(name for call in calls for name in call.names)
     return [
         attrs.evolve(call, asked_again=any(kind in _IDS and carriers[kind, id_] > 1 for kind, id_ in call.names))

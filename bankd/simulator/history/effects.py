@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED
-from bankd.simulator.history.calls import Call, Part
+from bankd.simulator.history.calls import HistoryCall, Part
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
@@ -46,7 +46,7 @@ class Effect:
     """
 
     number: int
-    call: Call
+    call: HistoryCall
     keys: tuple[Key, ...]
     rows: tuple[Row, ...]
     called: int
@@ -86,7 +86,7 @@ class Contradiction(Exception):
     `promise`: the number of the contract that they break. Caught by both checkers.
     """
 
-    def __init__(self, promise: str, text: str, *calls: Call) -> None:
+    def __init__(self, promise: str, text: str, *calls: HistoryCall) -> None:
         super().__init__(text)
         self.promise, self.text, self.calls = promise, text, calls
 
@@ -100,14 +100,18 @@ class IdAnswers:
 
     outcome: tuple[Asked, int] | None = None
     available: int | None = None
-    by: Call | None = None  # whose answer named the outcome
-    first: Call | None = None
+    by: HistoryCall | None = None  # whose answer named the outcome
+    first: HistoryCall | None = None
     returned: int = NEVER
-    absent: Call | None = None
+    absent: HistoryCall | None = None
     index: int | None = None
-    carriers: dict[Asked, tuple[Call, int]] = attrs.field(factory=dict)  # the first call with these fields, its row
+    carriers: dict[Asked, tuple[HistoryCall, int]] = attrs.field(
+        factory=dict
+    )  # the first call with these fields, its row
 
-    def add(self, call: Call, outcome: tuple[Asked, int] | None, available: int | None, index: int | None) -> None:
+    def add(
+        self, call: HistoryCall, outcome: tuple[Asked, int] | None, available: int | None, index: int | None
+    ) -> None:
         assert call.return_ns is not None
         if call.return_ns < self.returned:
             self.returned, self.first = call.return_ns, call
@@ -151,7 +155,7 @@ def effects_of(part: Part) -> list[Effect]:
 
 def _judge_accounts(part: Part) -> None:
     """An account that was open stays open."""
-    open_by: dict[AccountId, Call] = {}
+    open_by: dict[AccountId, HistoryCall] = {}
     for call in part.returns:  # the first that shows it
         for account in _shown_open(call):
             open_by.setdefault(account, call)
@@ -163,7 +167,7 @@ def _judge_accounts(part: Part) -> None:
                 raise Contradiction("S1", text, earlier, call)
 
 
-def _shown_open(call: Call) -> Sequence[AccountId]:
+def _shown_open(call: HistoryCall) -> Sequence[AccountId]:
     match call.operation, call.result:
         case Open(account), Opened(limit_exceeded=False):
             return (account,)
@@ -175,7 +179,7 @@ def _shown_open(call: Call) -> Sequence[AccountId]:
     return ()
 
 
-def asked_by(call: Call) -> Iterator[tuple[int, Key, Asked]]:
+def asked_by(call: HistoryCall) -> Iterator[tuple[int, Key, Asked]]:
     match call.operation:
         case Move(tx_ids, sources, targets, amounts):
             columns = zip(tx_ids, sources, targets, amounts, strict=True)
@@ -186,7 +190,7 @@ def asked_by(call: Call) -> Iterator[tuple[int, Key, Asked]]:
             yield 0, key, (OPENING_ACCOUNT, account, balance)
 
 
-def _learn(call: Call, ids: dict[Key, IdAnswers]) -> None:
+def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
     match call.operation, call.result:
         case Move(), Moved() as moved:
             for row, key, asked in asked_by(call):
@@ -209,13 +213,13 @@ def _learn(call: Call, ids: dict[Key, IdAnswers]) -> None:
                 known.absent = call
 
 
-def _read(number: int, call: Call, account: AccountId) -> Effect:
+def _read(number: int, call: HistoryCall, account: AccountId) -> Effect:
     found = call.result.balance if isinstance(call.result, BalanceFound) else None
     row = (account, account, found or 0, NO_ACCOUNT_READ if found is None else BALANCE_READ, None)
     return Effect(number, call, (), (row,), call.call_ns, call.return_ns, call.index)
 
 
-def _write(number: int, call: Call, rows: Sequence[tuple[int, Key, Row]], ids: dict[Key, IdAnswers]) -> Effect:
+def _write(number: int, call: HistoryCall, rows: Sequence[tuple[int, Key, Row]], ids: dict[Key, IdAnswers]) -> Effect:
     known = [ids[key] for _, key, _ in rows]
     for one in known:
         if one.first is not None and one.returned < call.call_ns:

@@ -15,13 +15,12 @@ from typing import Any, BinaryIO, ClassVar, Final, get_args, get_origin
 
 import attrs
 
+from bankd.core.velocity import Limit
 from bankd.errors import Exit, NodeError
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
-    Leg,
-    Limit,
     Move,
     Moved,
     NotFound,
@@ -36,6 +35,7 @@ from bankd.simulator.history.records import (
     Transact,
     Transacted,
 )
+from bankd.simulator.reference.rules import Leg
 from bankd.types import (
     LEGS_MAX,
     LINEARIZABLE,

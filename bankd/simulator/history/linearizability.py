@@ -23,7 +23,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.all_orders import AllOrders, WorkExhausted
-from bankd.simulator.history.calls import Call, Part, parts_of
+from bankd.simulator.history.calls import HistoryCall, Part, parts_of
 from bankd.simulator.history.effects import Contradiction
 from bankd.simulator.history.json_lines import operation_text, result_text
 from bankd.simulator.history.legs.log_order import proposed_order
@@ -121,11 +121,11 @@ def _shown(balance: int | None) -> str:
     return "not open" if balance is None else str(balance)
 
 
-def _times(call: Call, began: int) -> str:
+def _times(call: HistoryCall, began: int) -> str:
     returned = "never" if call.return_ns is None else str(call.return_ns - began)
     return f"[{call.call_ns - began}, {returned}]"
 
 
-def _text(call: Call) -> str:
+def _text(call: HistoryCall) -> str:
     answer = "outcome unknown" if call.result is None else result_text(call.result)
     return f"{operation_text(call.operation)} -> {answer}"

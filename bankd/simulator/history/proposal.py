@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.history.calls import Call, Part, agrees
+from bankd.simulator.history.calls import HistoryCall, Part, agrees
 from bankd.simulator.history.effects import Contradiction, Effect, Key, asked_by, effects_of
 from bankd.simulator.history.ordering import Order, Ordering
 from bankd.simulator.history.readings import UNEXPLAINED, explained
@@ -49,7 +49,7 @@ def _with_and_without_indexes(effects: list[Effect]) -> Iterator[list[Effect]]:
     yield [attrs.evolve(effect, index=None) for effect in effects]
 
 
-def gives_the_answers(order: Sequence[Call], part: Part) -> bool:
+def gives_the_answers(order: Sequence[HistoryCall], part: Part) -> bool:
     """Whether this order keeps that of real time, holds every call that was answered, and a bank answers so in it."""
     bank, latest_call = part.bank(), order[0].call_ns if order else 0
     for call in order:
@@ -63,7 +63,7 @@ def gives_the_answers(order: Sequence[Call], part: Part) -> bool:
     return len(numbers) == len(order) and all(call.number in numbers for call in part.returns)
 
 
-def _all_calls(part: Part, order: Order) -> list[Call]:
+def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
     """The calls of the effects in order, and between them the answered calls that had none."""
     steps: list[tuple[Effect, int]] = []
     while order is not None:
@@ -80,7 +80,7 @@ def _all_calls(part: Part, order: Order) -> list[Call]:
     return [call for _, _, _, call in sorted(calls, key=lambda one: one[:3])]
 
 
-def _slot(call: Call, moments: list[int], decided: dict[Key, int]) -> int:
+def _slot(call: HistoryCall, moments: list[int], decided: dict[Key, int]) -> int:
     """Before which effect this call comes, which has none itself."""
     slot = bisect_right(moments, call.call_ns)
     if isinstance(call.operation, OutcomeOf):

@@ -37,7 +37,8 @@ from collections.abc import Iterator, Mapping
 
 import attrs
 
-from bankd.types import AccountId, AccountState, LegKind, LogIndex, ReadMode, Reason, TxId
+from bankd.simulator.reference.rules import Leg
+from bankd.types import AccountId, LegKind, LogIndex, ReadMode, Reason, TxId
 
 # What was asked
 
@@ -65,58 +66,8 @@ class Move:
 
 
 @attrs.frozen
-class Limit:
-    """A velocity limit, with the fields of proto/bank.proto."""
-
-    direction: str
-    period: str
-    amount: int | None = None
-    count: int | None = None
-    utc_offset_minutes: int = 0
-
-
-def _in_order(limits: tuple[Limit, ...] | None) -> tuple[Limit, ...] | None:
-    """Limits are tested in this order (K43), and a retry may have them in any other."""
-    return None if limits is None else tuple(sorted(limits, key=lambda limit: (limit.direction, limit.period)))
-
-
-@attrs.frozen
-class Leg:
-    """One leg, with the fields of proto/ledger.proto. A leg with one account has it in `source`."""
-
-    kind: LegKind
-    source: AccountId = AccountId("")
-    target: AccountId = AccountId("")
-    amount: int = 0
-    currency: str = ""
-    reverses: str = ""
-    up_to: bool = False
-    sweep: bool = False
-    force: bool = False  # by a caller that manages both accounts
-    floor: int | None = None
-    ceiling: int | None = None
-    state: AccountState | None = None
-    account_labels: Mapping[str, str] = attrs.field(factory=dict, hash=False)
-    exist_ok: bool = False
-    balance_min: int | None = None
-    balance_max: int | None = None
-    available_min: int | None = None
-    available_max: int | None = None
-    exponent: int | None = None
-    is_default: bool = False
-    hold: str = ""
-    rest: bool = False
-    keep_open: bool = False
-    expires_in_ms: int | None = None
-    never_expires: bool = False
-    velocity: tuple[Limit, ...] | None = attrs.field(default=None, converter=_in_order)
-    value_date: str = ""
-    last_day: str = ""
-
-
-@attrs.frozen
 class Transact:
-    """One transaction: its legs take effect in order, all or none."""
+    """One transaction: its legs take effect in order, all or none. A caller that forces one manages both accounts."""
 
     tx_id: TxId
     legs: tuple[Leg, ...]
@@ -146,8 +97,9 @@ def transactions_of(operation: Move | Transact) -> Iterator[Transact]:
         return
     none = ("",) * len(operation.tx_ids)
     columns = (operation.sources, operation.targets, operation.amounts, operation.currencies or none)
-    for tx_id, *fields in zip(operation.tx_ids, *columns, operation.reverses or none, strict=True):
-        yield Transact(tx_id, (Leg(LegKind.TRANSFER, *fields),))
+    rows = zip(operation.tx_ids, *columns, operation.reverses or none, strict=True)
+    for tx_id, source, target, amount, currency, reverses in rows:
+        yield Transact(tx_id, (Leg(LegKind.TRANSFER, source, target, amount, currency, reverses),))
 
 
 def ids_of(transaction: Transact) -> list[str]:

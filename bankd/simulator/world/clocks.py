@@ -1,7 +1,6 @@
 """A queue of events moves simulated time, and each machine reads that time through clocks of its own."""
 
 from collections.abc import Callable
-from datetime import date
 from heapq import heappop, heappush
 from typing import Final, TypeVarTuple
 
@@ -80,8 +79,3 @@ class Clock:
     def reaches_at_ns(self, monotonic_ns: int) -> int:
         """Return the first simulated time at which the monotonic clock shows at least `monotonic_ns`."""
         return -(-monotonic_ns * PPM // (PPM + self._drift_ppm))
-
-
-def day_over_ns(day: str) -> int:
-    """Return the wall time at which a day such as 2026-11-30 has ended everywhere, which is last at UTC-12."""
-    return (date.fromisoformat(day) - date(1970, 1, 1)).days * DAY_NS + 36 * 3_600 * S

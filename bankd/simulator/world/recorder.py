@@ -14,10 +14,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import (
     AccountCreated,
-    Leg,
     Malformed,
     RequestConflict,
     Transaction,
@@ -27,13 +25,14 @@ from bankd.core.ledger.commands import (
 )
 from bankd.core.ledger.queries import BalanceFound, TransferFound
 from bankd.core.replica.effects import ReadDone, Result
-from bankd.core.velocity import unpack_limits
 from bankd.core.versions import HOLDS_SINCE, PERIODS_SINCE
 from bankd.errors import Refusal
 from bankd.simulator.history import records
 from bankd.simulator.history.records import Operation, Record
+from bankd.simulator.reference.bank import for_rules, rows_sent
+from bankd.simulator.reference.rules import Leg
 from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit, first_version_with
-from bankd.types import PAYMENT_KINDS, AccountState, LogIndex, Reason
+from bankd.types import PAYMENT_KINDS, LegKind, LogIndex, Reason
 
 UNRECORDED: Final = frozenset({"memo", "reference", "value_date", "labels"})
 
@@ -94,12 +93,9 @@ class HistoryRecorder:
             case _:
                 return [request]
 
-    def _legs(self, transaction: Transaction) -> tuple[records.Leg, ...]:
-        shared = transaction.values.get("value_date", "")
-        return tuple(
-            _leg(leg, leg.values.get("value_date", shared) if self._needs_value_dates else "")
-            for leg in transaction.legs
-        )
+    def _legs(self, transaction: Transaction) -> tuple[Leg, ...]:
+        legs = [for_rules(leg) for leg in rows_sent(transaction).values() if leg.kind is not LegKind.TRANSACTION]
+        return tuple(legs if self._needs_value_dates else [attrs.evolve(leg, value_date="") for leg in legs])
 
     def _result(self, result: Result) -> records.Result | None:
         """Return what the history says of an answer, or None if it must say that the outcome is unknown."""
@@ -119,8 +115,10 @@ class HistoryRecorder:
             case ReadDone(answer=TransferFound(record=row)) if row.kind not in PAYMENT_KINDS:
                 return records.Refused("NOT_A_TRANSFER")
             case ReadDone(answer=TransferFound(record=row)):
-                fields = row.source, row.target, row.amount, row.status, row.index, row.available
-                found = records.OutcomeFound(*fields, None if row.reason == row.status.value else row.reason)
+                beyond_status = None if row.reason == row.status.value else row.reason
+                found = records.OutcomeFound(
+                    row.source, row.target, row.amount, row.status, row.index, row.available, beyond_status
+                )
                 return None if self._is_unexplained(row.status) else found
             case ReadDone():
                 return records.NotFound()
@@ -163,14 +161,3 @@ def _times(answer: Result | TransactionDone) -> Times:
             return {row.index: row.time_ns}
         case _:
             return {}
-
-
-def _leg(leg: Leg, value_date: str) -> records.Leg:
-    values = {name: value for name, value in leg.values.items() if name not in UNRECORDED}
-    if "account_labels" in values:
-        values["account_labels"] = unpack_labels(values["account_labels"])
-    if values.get("state") in list(AccountState):
-        values["state"] = AccountState(values["state"])
-    if "velocity" in values:
-        values["velocity"] = tuple(records.Limit(**attrs.asdict(limit)) for limit in unpack_limits(values["velocity"]))
-    return records.Leg(leg.kind, leg.source, leg.target, leg.amount, value_date=value_date, **values)

@@ -63,7 +63,7 @@ def stamp(index: int) -> TimeNs:
 
 
 def said(outcome: Outcome) -> list[str]:
-    """What an outcome says, in the naive bank's words: one for each row, or one for the command."""
+    """What an outcome says, in words: one for each row, or one for the command."""
     match outcome:
         case AccountCreated(repeated=True):
             return [f"{word}, repeated" for word in said(attrs.evolve(outcome, repeated=False))]

@@ -13,9 +13,10 @@ from bankd.core.ledger.validation import (
     validate_tx_id,
 )
 from bankd.errors import Code
+from bankd.simulator.reference.rules import INT64_MAX
+from bankd.simulator.reference.validity import is_customer, is_id
 from bankd.types import BATCH_TRANSFERS_MAX
 from tests.core.ledger.bank import batch, create
-from tests.core.ledger.naive_input import INT64_MAX, good_customer, good_id
 from tests.core.ledger.test_state import any_int, any_text
 
 BAD_IDS = {
@@ -61,9 +62,9 @@ def test_a_system_account_may_be_read_but_not_written():
 
 @settings(deadline=None, max_examples=200)
 @given(st.text(st.characters(max_codepoint=0x2FF) | st.characters(), max_size=140))
-def test_an_id_passes_exactly_when_the_naive_bank_says_so(id_):
-    assert (validate_tx_id(id_) is None) == good_id(id_)
-    assert (validate_account_id(id_, system_allowed=False) is None) == good_customer(id_)
+def test_an_id_passes_exactly_when_the_reference_bank_says_so(id_):
+    assert (validate_tx_id(id_) is None) == is_id(id_)
+    assert (validate_account_id(id_, system_allowed=False) is None) == is_customer(id_)
 
 
 @pytest.mark.parametrize(

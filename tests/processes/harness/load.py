@@ -16,7 +16,9 @@ from contextlib import contextmanager
 import trio
 
 from bankd.client import BankClient
-from bankd.simulator.history.records import BalanceFound, Leg, Limit, Moved, Opened, Transact, Transacted
+from bankd.core.velocity import Limit
+from bankd.simulator.history.records import BalanceFound, Moved, Opened, Transact, Transacted
+from bankd.simulator.reference.rules import Leg
 from bankd.types import AccountState, LegKind
 from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 from tests.recorded_client import History, RecordedClient

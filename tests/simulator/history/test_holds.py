@@ -1,6 +1,6 @@
 """Both checkers judge histories with holds, expiries and velocity limits (M8 to M10, K38 to K44)."""
 
-from dataclasses import replace
+from functools import partial
 from random import Random
 
 import attrs
@@ -11,11 +11,12 @@ from bankd.simulator.history.legs import times
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.records import Balance, BalanceFound, Open, OutcomeOf, Record, Transact, Transacted
 from bankd.simulator.history.witness import check, examine
+from bankd.simulator.reference import rules
+from bankd.simulator.reference.rules import Books
 from bankd.types import LINEARIZABLE, Reason
-from tests.core.ledger.drawn_holds import START_NS
-from tests.core.ledger.naive_bank import NaiveBank
+from tests.core.ledger.aimed_calls import START_NS, AimedWithHolds
 from tests.simulator.history.table import Table, found
-from tests.simulator.history.with_legs import Traffic, answer, history, leg, pay, wide_history
+from tests.simulator.history.with_legs import Traffic, answer, bank_at, history, leg, pay, wide_history
 
 MS = 10**6
 DAY_MS = 86_400_000
@@ -174,15 +175,15 @@ def test_with_a_backlog_a_due_hold_may_still_count_but_not_be_captured(monkeypat
     assert found(inn.write("c", capture(5, keep_open=True), ms=20).write("u", limit(1)).records) == ["K40"]
 
 
-def card_history(seed, traffic, entries, naive):
+def card_history(seed, traffic, entries, bank):
     """Three accounts, short holds and days that end soon, so that order and time are likely to matter."""
     random, sent = Random(seed), []
-    naive.index = 1
-    opened = [Record(0, Open(name, 12), 0, 1, answer(naive, Open(name, 12))) for name in "abc"]
+    opened = [Record(0, Open(name, 12), 0, 1, answer(bank, Open(name, 12))) for name in "abc"]
 
     def one_leg():
         (source, target), amount = random.sample("abc", 2), random.randint(1, 6)
-        id_, placed = random.choice([*naive.holds.items()][-4:] or [("none", None)])
+        holds = [(id_, own.record) for id_, [own, *_] in bank.hold_rows.items() if own.record.optional.get("held")]
+        id_, placed = random.choice(holds[-4:] or [("none", None)])
         sides = (placed.source, placed.target) if placed else (source, target)
         part = random.choice([{"rest": True}, {"amount": 1}, {"amount": 2}])
         window = random.choice(["out", "out", "in"]), "day"
@@ -204,9 +205,9 @@ def card_history(seed, traffic, entries, naive):
         return Balance(random.choice("abc"), LINEARIZABLE)
 
     def next_time():
-        return naive.time + (DAY_MS * MS if random.random() < 0.03 else random.choice([MS // 2, MS]))
+        return bank.time_ns + (DAY_MS * MS if random.random() < 0.03 else random.choice([MS // 2, MS]))
 
-    return opened + history(random, naive, (write, read), traffic, entries, next_time)
+    return opened + history(random, bank, (write, read), traffic, entries, next_time)
 
 
 TRAFFIC = {
@@ -217,11 +218,11 @@ TRAFFIC = {
 }
 
 
-def judge_right(make, traffic, seeds, **limits):
+def judge_right(make, traffic, seeds):
     """Return the share of calls that the witness did not judge, and the share of histories that the search decided."""
     unjudged = calls = decided = 0
     for seed in seeds:
-        records = make(seed, TRAFFIC[traffic], 25, NaiveBank(time=START_NS, **limits))
+        records = make(seed, TRAFFIC[traffic], 25, bank_at(START_NS))
         assert list(read_history(map(line_of, records), "h")) == records
         report, verdict = examine(records), search(records, work_max=2_000).verdict
         assert (report.findings, verdict is Verdict.VIOLATED) == ((), False), seed
@@ -231,7 +232,7 @@ def judge_right(make, traffic, seeds, **limits):
 
 
 @pytest.mark.parametrize("traffic", ["few at a time", "retries"])
-@pytest.mark.parametrize("make", [card_history, wide_history])
+@pytest.mark.parametrize("make", [card_history, partial(wide_history, kind=AimedWithHolds)])
 def test_drawn_right_histories_are_right_to_both(make, traffic):
     unjudged, decided = judge_right(make, traffic, range(2))
     assert (unjudged < 0.15, decided) == (True, 1)
@@ -242,38 +243,42 @@ def test_drawn_right_histories_are_right_to_both(make, traffic):
 def test_many_more_raise_no_alarm_also_with_a_backlog(traffic, monkeypatch):
     assert judge_right(card_history, traffic, range(2, 12))[0] < 0.5
     monkeypatch.setattr(times, "EXPIRIES_MAX", 1)
-    judge_right(card_history, traffic, range(12, 16), expiries_max=1)
+    monkeypatch.setattr(rules, "EXPIRIES_MAX", 1)
+    judge_right(card_history, traffic, range(12, 16))
 
 
-class CapturesTwice(NaiveBank):
-    def settle(self, id_, leg, forced):
-        before, figures = self.holds.get(leg["hold"]), super().settle(id_, leg, forced)
-        self.holds[leg["hold"]] = before if leg["kind"] == "capture" else self.holds[leg["hold"]]
-        return figures
+class CapturesTwice(Books):
+    def _settle(self, leg_id, leg, place):
+        before, effect = self.holds.get(leg.hold), super()._settle(leg_id, leg, place)
+        if leg.kind == "capture":
+            self.holds[leg.hold] = before
+            self._add(leg.source, held=before.held - effect.held)
+            self._add(leg.target, incoming=before.held - effect.held)
+        return effect
 
 
-class ExpiresLate(NaiveBank):
-    def is_due(self, hold):
-        return super().is_due(replace(hold, expires=hold.expires + 2 * MS))
+class ExpiresLate(Books):
+    def _hold(self, leg_id, leg, place):
+        return super()._hold(leg_id, attrs.evolve(leg, expires_in_ms=leg.expires_in_ms + 2), place)
 
 
-class ExpiresEarly(NaiveBank):
-    def is_due(self, hold):
-        return super().is_due(replace(hold, expires=hold.expires - 2 * MS))
+class ExpiresEarly(Books):
+    def _hold(self, leg_id, leg, place):
+        return super()._hold(leg_id, attrs.evolve(leg, expires_in_ms=leg.expires_in_ms - 2), place)
 
 
-class ForgetsHolds(NaiveBank):
-    def check_bounds(self, leg, amount, forced):
-        NaiveBank(accounts=self.accounts).check_bounds(leg, amount, forced)
+class ForgetsHolds(Books):
+    def _admit(self, leg, source, target, time_ns):
+        return super()._admit(leg, source._replace(held=0), target._replace(incoming=0), time_ns)
 
 
-class ForgetsLimits(NaiveBank):
-    def count(self, id_, name, direction, amount):
-        pass
+class ForgetsLimits(Books):
+    def _admit(self, leg, source, target, time_ns):
+        return super()._admit(leg, source._replace(velocity=()), target._replace(velocity=()), time_ns)
 
 
-@pytest.mark.parametrize("bank", [CapturesTwice, ExpiresLate, ExpiresEarly, ForgetsHolds, ForgetsLimits])
-def test_a_bank_with_a_fault_is_found_by_both(bank):
-    records = card_history(0, Traffic(lost=0.05, retried=1), 60, bank(time=START_NS))
+@pytest.mark.parametrize("books", [CapturesTwice, ExpiresLate, ExpiresEarly, ForgetsHolds, ForgetsLimits])
+def test_a_bank_with_a_fault_is_found_by_both(books):
+    records = card_history(0, Traffic(lost=0.05, retried=1), 60, bank_at(START_NS, books()))
     assert {"M2", "M8", "M9", "M10", "K40"} & set(found(records))
     assert search(records).verdict is Verdict.VIOLATED

@@ -21,7 +21,6 @@ from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
-    Leg,
     Move,
     Moved,
     NotFound,
@@ -37,6 +36,7 @@ from bankd.simulator.history.records import (
     Transacted,
 )
 from bankd.simulator.history.witness import check
+from bankd.simulator.reference.rules import Leg
 from bankd.types import (
     LINEARIZABLE,
     AccountId,

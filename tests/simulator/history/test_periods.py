@@ -7,7 +7,7 @@ import pytest
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.witness import examine
 from bankd.types import Reason
-from tests.core.ledger.drawn_periods import DrawWithPeriods
+from tests.core.ledger.aimed_calls import AimedWithPeriods
 from tests.simulator.history.test_holds import TRAFFIC, Inn, judge_right
 from tests.simulator.history.with_legs import leg, pay, wide_history
 
@@ -15,7 +15,7 @@ DAY, NEXT_DAY = "2027-12-26", "2027-12-27"  # The log of `Inn` begins at midnigh
 OVER_MS = 12 * 3_600_000
 CLOSED, NOT_OVER = Reason.PERIOD_CLOSED, Reason.PERIOD_NOT_OVER
 
-with_periods = partial(wide_history, kind=DrawWithPeriods)
+with_periods = partial(wide_history, kind=AimedWithPeriods)
 
 
 def close(day=DAY):

@@ -24,7 +24,6 @@ from bankd.simulator.history.records import (
 )
 from bankd.simulator.history.witness import check, examine
 from bankd.types import LINEARIZABLE, AtLeast, Reason, Stale
-from tests.core.ledger.naive_bank import NaiveBank
 from tests.simulator.history.table import (
     OK,
     Table,
@@ -37,6 +36,7 @@ from tests.simulator.history.table import (
 from tests.simulator.history.with_legs import (
     Traffic,
     answer,
+    bank_at,
     has_an_order,
     history,
     leg,
@@ -229,7 +229,7 @@ def compare_with_every_order(seeds):
     return verdicts
 
 
-def test_the_search_says_what_trying_every_order_with_the_naive_bank_says():
+def test_the_search_says_what_trying_every_order_with_the_reference_bank_says():
     assert min(compare_with_every_order(range(40)).values()) > 15
 
 
@@ -258,8 +258,8 @@ def test_right_history_is_right_to_both(make, traffic):
 
 def test_the_search_decides_a_long_history_with_many_concurrent_transactions_by_the_order_of_its_indexes():
     random, ids = Random(1), map("t{}".format, count())
-    naive, names = NaiveBank(index=1), "abcdefgh"
-    opened = [Record(0, Open(name, 99), 0, 1, answer(naive, Open(name, 99))) for name in names]
+    bank, names = bank_at(), "abcdefgh"
+    opened = [Record(0, Open(name, 99), 0, 1, answer(bank, Open(name, 99))) for name in names]
 
     def write():
         buyer, shop, fees = random.sample(names, 3)
@@ -271,6 +271,6 @@ def test_the_search_decides_a_long_history_with_many_concurrent_transactions_by_
     def read():
         return Balance(random.choice(names), LINEARIZABLE)
 
-    records = opened + history(random, naive, (write, read), Traffic(12, spread=3, lost=0.05, retried=1), 60)
+    records = opened + history(random, bank, (write, read), Traffic(12, spread=3, lost=0.05, retried=1), 60)
     assert check(records) == []
     assert search(records, work_max=20_000).verdict is Verdict.LINEARIZABLE

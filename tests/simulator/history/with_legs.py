@@ -1,17 +1,17 @@
-"""Histories with transactions, answered by the naive bank, and a judge that tries every order with that bank."""
+"""Histories with transactions, answered by the reference bank, and a judge that tries every order with that bank."""
 
-from copy import copy
 from functools import cache
 from random import Random
 
 import attrs
 
+from bankd.core.labels import pack_labels
+from bankd.core.ledger import commands
+from bankd.core.velocity import Limit, pack_limits
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
     Conflict,
-    Leg,
-    Limit,
     Move,
     Moved,
     NotFound,
@@ -23,16 +23,17 @@ from bankd.simulator.history.records import (
     Refused,
     Transact,
     Transacted,
+    transactions_of,
 )
-from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountState, LegKind, Reason
-from tests.core.ledger import naive_input
-from tests.core.ledger.drawn_holds import DrawWithHolds
-from tests.core.ledger.drawn_transactions import Draw, Transfers
-from tests.core.ledger.naive_bank import NaiveBank
+from bankd.simulator.reference.bank import ReferenceBank, for_rules
+from bankd.simulator.reference.rules import Leg
+from bankd.simulator.reference.validity import broken_rule
+from bankd.simulator.world.draw.transactions import make_leg
+from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountState, LegKind
+from tests.core.ledger.aimed_calls import Aimed, AimedWithPeriods
 
 
 def leg(kind, source="", target="", amount=0, **fields):
-    fields = {name: value for name, value in fields.items() if name not in ("memo", "reference")}
     state = fields.pop("state", None)
     if "velocity" in fields:
         fields["velocity"] = [Limit(*limit) for limit in fields["velocity"]]
@@ -43,60 +44,56 @@ def pay(source, target, amount, **fields):
     return leg("transfer", source, target, amount, **fields)
 
 
+def bank_at(time_ns=0, books=None):
+    """Return a reference bank in its first entry."""
+    bank = ReferenceBank()
+    bank.books = books or bank.books
+    bank.begin_entry(1, time_ns)
+    return bank
+
+
 @cache
-def _naive_leg(one):
-    default = attrs.asdict(Leg(None), recurse=False)
-    fields = {name: value for name, value in attrs.asdict(one, recurse=False).items() if value != default[name]}
-    if "velocity" in fields:
-        fields["velocity"] = frozenset(naive_input.Limit(*attrs.astuple(limit)) for limit in one.velocity)
-    return fields
+def _as_sent(transaction):
+    def sent(one):
+        packed = {"account_labels": pack_labels(one.account_labels)}
+        packed["velocity"] = one.velocity is not None and pack_limits(one.velocity)
+        return make_leg(**attrs.asdict(one, recurse=False) | packed)
+
+    return commands.Transaction(transaction.tx_id, [*map(sent, transaction.legs)])
 
 
-def _reason(answer):
-    name, _, available = answer.partition(": ")
-    return Reason[name.upper().replace(" ", "_")], int(available) if available else None
+def _decide(bank, transaction):
+    [done] = bank.decide(commands.SubmitTransactions([_as_sent(transaction)])).outcomes
+    return done
 
 
-def answer(naive, operation):
-    """What a client records when the naive bank answers."""
+def answer(bank, operation):
+    """What a client records when the reference bank answers."""
     match operation:
-        case Open(account, balance):
-            said = naive.create(account, balance, None)
-            return Opened(said == "created", naive.index, limit_exceeded=said == "limit exceeded")
-        case Transact(tx_id, legs):
-            done = naive.transact(tx_id, [*map(_naive_leg, legs)], {})
-            if done.answer == "conflict":
+        case Open(name, balance):
+            created = bank.decide(commands.CreateAccount(name, balance))
+            return Opened(created.success, created.index, created.limit_exceeded)
+        case Transact():
+            if (done := _decide(bank, operation)).reason is None:
                 return Conflict(())
-            reason, available = _reason(done.answer)
-            return Transacted(reason, done.index, done.leg, available, done.amounts)
+            return Transacted(done.reason, done.index, done.leg, done.available, done.amounts)
         case Move():
-            return _moved(naive, operation)
-        case Balance(account):
-            if account not in naive.accounts:
-                return NotFound()
-            return BalanceFound(naive.balances[account], naive.held(account), naive.incoming(account))
-    if (row := naive.rows.get(operation.tx_id)) is None:
+            rows = [_decide(bank, one) for one in transactions_of(operation)]
+            decided = {row: done for row, done in enumerate(rows) if done.reason is not None}
+            return Moved(
+                bytes(ROW_ID_CONFLICT if done.reason is None else done.reason.status for done in rows),
+                decided={row: done.index for row, done in decided.items()},
+                available={row: done.available for row, done in decided.items() if done.available is not None},
+                reasons={row: done.reason for row, done in decided.items()},
+            )
+        case Balance(name):
+            account = bank.books.accounts.get(name)
+            return NotFound() if account is None else BalanceFound(account.balance, account.held, account.incoming)
+    if operation.tx_id not in bank.rows:
         return NotFound()
-    (reason, available), sent = _reason(row.answer), row.sent
-    if sent["kind"] not in ("transfer", "capture") or (reason is Reason.OK and not row.moved):
+    if (row := bank.rows[operation.tx_id].record).kind not in (LegKind.TRANSFER, LegKind.CAPTURE):
         return Refused("NOT_A_TRANSFER")
-    amount = row.moved or sent.get("amount", 0)
-    return OutcomeFound(sent["source"], sent["target"], amount, reason.status, row.index, available, reason)
-
-
-def _moved(naive, move):
-    statuses, decided, available, reasons = [], {}, {}, {}
-    none = [""] * len(move.tx_ids)
-    columns = move.sources, move.targets, move.amounts, move.currencies or none, move.reverses or none
-    for row, (tx_id, *fields) in enumerate(zip(move.tx_ids, *columns, strict=True)):
-        done = naive.transfer(tx_id, _naive_leg(Leg(LegKind.TRANSFER, *fields)))
-        if done.answer == "conflict":
-            statuses.append(ROW_ID_CONFLICT)
-            continue
-        decided[row], (reasons[row], left) = done.index, _reason(done.answer)
-        statuses.append(reasons[row].status)
-        available |= {} if left is None else {row: left}
-    return Moved(bytes(statuses), decided, available, {}, reasons)
+    return OutcomeFound(row.source, row.target, row.amount, row.status, row.index, row.available, row.reason)
 
 
 @attrs.frozen
@@ -109,7 +106,7 @@ class Traffic:
     retried: float = 0.0  # of those that are lost
 
 
-def history(random, naive, operations, traffic, entries, next_time=None):
+def history(random, bank, operations, traffic, entries, next_time=None):
     """Entry n is decided at the time 100 n, and read at 100 n + 50. Half of the lost writes never arrive.
 
     With `next_time`, entries have a time of the log, and some have no write: an idle leader's, or one without commands.
@@ -120,63 +117,68 @@ def history(random, naive, operations, traffic, entries, next_time=None):
         called, returned = (moment + sign * random.randint(1, int(100 * traffic.spread)) for sign in (-1, 1))
         if is_write and random.random() < traffic.lost:
             if random.random() < 0.5:
-                answer(naive, operation)
+                answer(bank, operation)
             if random.random() < traffic.retried:
                 retries.append(operation)
             return Record(0, operation, called)
-        index = naive.index if not is_write or isinstance(operation, Move) else None
-        result = answer(naive, operation)
+        index = bank.index if not is_write or isinstance(operation, Move) else None
+        result = answer(bank, operation)
         named = result.decided.values() if isinstance(result, Moved) else [getattr(result, "decided", None)]
         own_times = {one: times[one] for one in named if one in times}
         return Record(0, operation, called, returned, result, index if random.random() < 0.9 else None, own_times)
 
     while (entries := entries - 1) >= 0 or retries:
-        naive.index += 1
-        has_writes = next_time is None or random.random() < 0.8
-        if next_time is not None:
-            times[naive.index] = naive.time = next_time()
-            if has_writes or random.random() < 0.7:
-                naive.expire()
+        index, has_writes = bank.index + 1, next_time is None or random.random() < 0.8
+        times |= {} if next_time is None else {index: next_time()}
+        if has_writes or random.random() < 0.7:
+            bank.begin_entry(index, times.get(index, 0))
+        else:
+            bank.index, bank.time_ns = index, times[index]
         if has_writes:
-            again, moment = [retries.pop() for _ in range(len(retries))], 100 * naive.index
+            again, moment = [retries.pop() for _ in range(len(retries))], 100 * bank.index
             records += [record(operation, moment, True) for operation in again]
             records += [record(write(), moment, True) for _ in range(random.randint(1, traffic.entry_writes))]
-        records += [record(read(), 100 * naive.index + 50, False) for _ in range(random.randrange(3))]
+        records += [record(read(), 100 * bank.index + 50, False) for _ in range(random.randrange(3))]
     random.shuffle(records)
     return records
 
 
-def wide_history(seed, traffic, entries, naive=None, kind=None):
-    """With all that the tests of the ledger send. Holds and velocity limits come with a bank that has a time.
+def wide_history(seed, traffic, entries, bank=None, kind=Aimed):
+    """With all valid calls that the ledger's tests send. Only a history that closes periods keeps its value dates."""
+    random, bank = Random(seed), bank or bank_at()
+    draw, ready = kind(seed, bank, edges=0.2 * (seed % 2)), []
+    undated = {} if kind is AimedWithPeriods else {"value_date": ""}
 
-    Only a `kind` of draw that is given keeps its value dates.
-    """
-    random, naive = Random(seed), naive or NaiveBank()
-    draw = (kind or (DrawWithHolds if naive.time else Draw))(random, naive, edges=0.2 * (seed % 2))
+    def operations(command):
+        if isinstance(command, commands.CreateAccount):
+            return [Open(command.account, command.initial_balance)]
+        if isinstance(command, commands.SubmitTransfers):
+            texts = [command.optional.get(name, ()) for name in ("currency", "reverses")]
+            move = Move(*map(tuple, (*command.columns[:4], *texts)))
+            return [] if any(broken_rule(_as_sent(one)) for one in transactions_of(move)) else [move]
+        return [
+            Transact(one.tx_id, tuple(attrs.evolve(for_rules(its), **undated) for its in one.legs))
+            for one in command.transactions
+            if not broken_rule(one)
+        ]
 
     def write():
-        if len(naive.accounts) < 4:
-            return Open(draw.name(), random.randrange(300))
-        if random.random() < 0.7:
-            tx_id, legs, _ = draw.transaction()
-            undated = {} if kind else {"value_date": ""}
-            return Transact(tx_id, tuple(leg(**one | undated) for one in legs))
-        rows = Transfers([draw.row() for _ in range(random.randint(1, 3))], "").rows
-        names = ("source", "target", "amount", "currency", "reverses")
-        return Move(tuple(id_ for id_, _ in rows), *[tuple(one.get(name, "") for _, one in rows) for name in names])
+        while not ready:
+            ready.extend(operations(draw.command()))
+        return ready.pop(0)
 
     def read():
-        if naive.rows and random.random() < 0.3:
-            return OutcomeOf(random.choice([*draw.rows(), f"t{len(draw.sent)}"]), LINEARIZABLE)
-        return Balance(draw.name(), LINEARIZABLE)
+        if bank.rows and random.random() < 0.3:
+            return OutcomeOf(random.choice([*bank.rows, f"t{len(bank.rows)}"]), LINEARIZABLE)
+        return Balance(random.choice([*sorted(bank.touched.get(bank.index, ())), "a0", "c0"]), LINEARIZABLE)
 
-    return history(random, naive, (write, read), traffic, entries, draw.next_time if naive.time else None)
+    return history(random, bank, (write, read), traffic, entries, draw.next_time if bank.time_ns else None)
 
 
 def narrow_history(seed, traffic, entries):
     """Three accounts and few values, so that the order of any two calls is likely to matter."""
-    random, naive, sent = Random(seed), NaiveBank(index=1), []
-    opened = [Record(0, Open(name, 3), 0, 1, answer(naive, Open(name, 3))) for name in "ab"]
+    random, bank, sent = Random(seed), bank_at(), []
+    opened = [Record(0, Open(name, 3), 0, 1, answer(bank, Open(name, 3))) for name in "ab"]
 
     def one_leg():
         source, target = random.sample("aabbc" if random.random() < 0.3 else "ab", 2)
@@ -206,17 +208,24 @@ def narrow_history(seed, traffic, entries):
             return OutcomeOf(random.choice(sent).tx_id + random.choice(["", "#2"]), LINEARIZABLE)
         return Balance(random.choice("aabbc"), LINEARIZABLE)
 
-    return opened + history(random, naive, (write, read), traffic, entries)
+    return opened + history(random, bank, (write, read), traffic, entries)
 
 
 def _without_indexes(result):
     return attrs.evolve(result, decided=None) if hasattr(result, "decided") else result
 
 
-def has_an_order(records, naive=None, tried=None):
+def _after(operations):
+    bank = bank_at()
+    for operation in operations:
+        answer(bank, operation)
+    return bank
+
+
+def has_an_order(records, before=(), tried=None):
     """Try every order that real time allows. A write of unknown outcome may be left out."""
-    naive, tried = naive or NaiveBank(), [] if tried is None else tried
-    if (state := (records, naive)) in tried:
+    bank, tried = _after(before), [] if tried is None else tried
+    if (state := (records, bank.books, bank.rows)) in tried:
         return False
     tried.append(state)
     records = [one for one in records if not isinstance(one.result, Refused)]
@@ -225,10 +234,8 @@ def has_an_order(records, naive=None, tried=None):
         return True
     for place, record in enumerate(records):
         if record.call_ns <= first_return:
-            after = copy(naive)
-            after.accounts, after.exponents, after.rows = dict(naive.accounts), dict(naive.exponents), dict(naive.rows)
-            said = _without_indexes(answer(after, record.operation))
+            said = _without_indexes(answer(_after(before), record.operation))
             fits = record.result is None or said == _without_indexes(record.result)
-            if fits and has_an_order(records[:place] + records[place + 1 :], after, tried):
+            if fits and has_an_order(records[:place] + records[place + 1 :], (*before, record.operation), tried):
                 return True
     return False

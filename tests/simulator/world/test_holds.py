@@ -9,6 +9,7 @@ from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.replica import clocks
 from bankd.core.velocity import Limit
+from bankd.simulator.reference.limits import period_end_ns
 from bankd.simulator.world.clocks import EPOCH_NS
 from bankd.simulator.world.cluster import run
 from bankd.simulator.world.draw.holds import FIRST_SEED, has_holds, with_holds
@@ -16,7 +17,6 @@ from bankd.simulator.world.draw.plan import draw
 from bankd.simulator.world.judges import Judges, Violation
 from bankd.simulator.world.judges.records import ClusterRecord
 from bankd.simulator.world.judges.state.invariants import check_invariants
-from bankd.simulator.world.judges.state.limits import period_end_ns
 from bankd.simulator.world.plans.plan import NodeTraits, Submit
 from bankd.simulator.world.plans.shrink import Shrinking
 from bankd.simulator.world.plans.text import dumps, loads

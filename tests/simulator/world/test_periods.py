@@ -4,9 +4,9 @@ import pytest
 
 from bankd.core.ledger import account_rules
 from bankd.core.ledger.state.periods import Periods
+from bankd.simulator.reference import rules
 from bankd.simulator.world.draw.periods import FIRST_SEED, has_periods
 from bankd.simulator.world.draw.plan import draw
-from bankd.simulator.world.judges.state import books
 from bankd.simulator.world.plans.text import dumps, loads
 from bankd.types import LegKind, Reason
 from tests.simulator.world.clusters import S
@@ -52,11 +52,11 @@ def test_a_statement_that_changes_is_noticed_also_if_the_judges_bank_shares_the_
     if order == "time":
         text = ALONE.format("2023-11-14", "")
         monkeypatch.setattr(account_rules, "ended_everywhere_ns", lambda day: 0)
-        monkeypatch.setattr(books, "day_over_ns", lambda day: 0)
+        monkeypatch.setattr(rules, "day_over_ns", lambda day: 0)
     else:
         text = ALONE.format("2023-11-13", "value_date=2023-11-13")
         monkeypatch.setattr(Periods, "last_day", "")
-        monkeypatch.setattr(books.Books, "_is_closed", lambda self, day: False)
+        monkeypatch.setattr(rules.Books, "_is_closed", lambda self, day: False)
     violation = violation_in(text)
     assert (violation.invariant, f"by {order} have" in violation.text) == ("K46", True)
     monkeypatch.undo()

@@ -4,9 +4,8 @@ The shortcuts for plain transfers rely on sums: it does not matter in which orde
 refuse a transfer. Settings break both. So these parts use none of them, and have their own steps:
 
     times.py       what the answers say about the time of the log
-    bank.py        a bank with all rules, which answers one command after the other:
-    books.py         its values, with a clock for each account,
-    rules.py         and the rules for each kind of leg
+    bank.py        answer one command after the other, by the rules of the reference bank,
+    books.py         whose values are cheap to copy here, and which gets a clock for each account
     claims.py      file the answers by id, and give each call its place in the log instead of its times
     bounds.py      find wrong balances, passed bounds, ignored states and late value dates without a search, at any size
     holds.py       the same for holds and velocity limits

@@ -1,4 +1,4 @@
-"""A bank with all rules, which answers one command after the other (docs/guarantees.md, K23 to K25).
+"""Answer one command of a history after the other, by the rules of the reference bank.
 
 Like the plain bank, it never changes: `answer` returns another one. A transfer is a transaction with one leg here.
 
@@ -6,20 +6,18 @@ A transaction runs at the time that an answer gives for its id. If none does, th
 can have had, and notes from when on a later one could make a difference (`Doubt`).
 """
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import Sequence
+from copy import copy
 from typing import Final, NamedTuple
 
 import attrs
 
 from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Answer, Asked, Fact
-from bankd.simulator.history.legs.books import Books, Settings
-from bankd.simulator.history.legs.rules import Refusal, Rules, meaning
-from bankd.simulator.history.legs.times import Times, over_everywhere
+from bankd.simulator.history.legs.books import Layers, TimedBooks
+from bankd.simulator.history.legs.times import Times
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
-    Leg,
     Open,
     Operation,
     OutcomeOf,
@@ -28,7 +26,9 @@ from bankd.simulator.history.records import (
     legs_by_id,
     transactions_of,
 )
-from bankd.types import BALANCE_MIN, OPENING_ACCOUNT, PAYMENT_KINDS, ROW_ID_CONFLICT, AccountId, Reason, TransferStatus
+from bankd.simulator.reference.limits import day_over_ns
+from bankd.simulator.reference.rules import Effect, Leg, Place, Refusal
+from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, ROW_ID_CONFLICT, TIME_NS_MAX, AccountId, Reason, TransferStatus
 
 _NOTHING_ASKED: Final = (AccountId(""), AccountId(""), 0)  # what no question for a transfer can be answered with
 
@@ -44,12 +44,16 @@ class Outcome(Fact):
     amounts: tuple[int, ...] = ()  # what each leg moved, reserved or released
 
 
-class _Row(NamedTuple):
+class _Decided(NamedTuple):
     """What is recorded under an id. `place` is 0 for the id of the transaction, else the number of the leg."""
 
     legs: tuple[Leg, ...]
     place: int
     outcome: Outcome
+
+    def essence(self) -> object:
+        """What the outcome says besides its status, once for each transaction."""
+        return None if self.place else (self.outcome.reason.value, self.outcome.leg, self.outcome.available)
 
 
 class _TooLate(Exception):
@@ -62,6 +66,9 @@ class Doubt:
 
     from_ns: int
 
+    def add(self, *moments_ns: int) -> None:
+        self.from_ns = min([self.from_ns, *moments_ns])
+
 
 @attrs.define(eq=False)
 class FullBank:
@@ -69,23 +76,26 @@ class FullBank:
 
     _times: Times
     doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.crowded_ns), takes_self=True)
-    _books: Books = attrs.field(factory=Books)
+    _timed: TimedBooks = attrs.field(factory=TimedBooks.empty)
+    _decided: Layers[str, _Decided] = attrs.field(factory=lambda: Layers(_Decided.essence))
+    _requests: Layers[str, Fact] = attrs.field(factory=lambda: Layers(lambda _: None))
     trail: Trail = None
 
     @property
     def fingerprint(self) -> int:
-        return self._books.fingerprint
+        return self._timed.fingerprint ^ self._decided.fingerprint
 
     def answer(self, operation: Operation) -> tuple[Answer, "FullBank"]:
         """The answer, and the bank after it: this one if the command changed nothing."""
         match operation:
-            case Balance(account, _):
-                balance, reserved = self.balance(account), self._books.reserved(account)
-                return None if balance is None else BalanceFound(balance, reserved.held, reserved.incoming), self
+            case Balance(name, _):
+                account = self._timed.books.accounts.get(name)
+                return None if account is None else BalanceFound(account.balance, account.held, account.incoming), self
             case OutcomeOf(tx_id, _):
-                row = self._books.get(("transfer", tx_id))
+                row = self._decided.get(tx_id)
                 return None if row is None else _transfer_in(row), self
-        after = FullBank(self._times, self.doubt, self._books.copy(), (self.trail, operation))
+        trail = (self.trail, operation)
+        after = FullBank(self._times, self.doubt, self._timed.copy(), copy(self._decided), self._requests, trail)
         if isinstance(operation, Open):
             facts: tuple[Fact, ...] = (after._create(operation),)
         else:
@@ -93,108 +103,101 @@ class FullBank:
                 facts = tuple([after._decide(transaction) for transaction in transactions_of(operation)])
             except _TooLate:
                 return (Fact(_NOTHING_ASKED, TransferStatus.UNKNOWN),), self
-        if len(after._books.new) == len(self._books.new):  # every change adds an id or an account
-            return facts, self
-        after._books.close_layer()
-        return facts, after
+        return facts, self if after._size() == self._size() else after
 
-    def waited_for(self, account: AccountId, found: BalanceFound, latest_ns: int) -> "FullBank":
+    def _size(self) -> int:
+        """Every change adds an id or an account."""
+        return len(self._decided) + len(self._requests) + len(self._timed.books.accounts)
+
+    def waited_for(self, name: AccountId, found: BalanceFound, latest_ns: int) -> "FullBank":
         """The bank after the fewest expiries that leave no more held and incoming than a read has found.
 
         A read has no time, and so it may come after any expiry up to `latest_ns`. The clock of its account then refuses
         the writes of an earlier time.
         """
-        books = self._books
-        while (now := books.reserved(account)).held > found.held or now.incoming > found.incoming:
-            if now.due is None or now.due.due_ns > latest_ns:
+        timed = self._timed
+        while (now := timed.books.accounts.get(name)) and (now.held > found.held or now.incoming > found.incoming):
+            if (due := timed.clock(name).due) is None or due.due_ns > latest_ns:
                 break
-            books = books.copy() if books is self._books else books
-            books.advance(account, now.due.due_ns)
-        return self if books is self._books else FullBank(self._times, self.doubt, books, self.trail)
+            timed = timed.copy() if timed is self._timed else timed
+            timed.advance(name, due.due_ns)
+        return self if timed is self._timed else attrs.evolve(self, timed=timed)
 
-    def balance(self, account: AccountId) -> int | None:
+    def balance(self, name: AccountId) -> int | None:
         """None: no such account."""
-        return self._books.balance(account)
+        return account.balance if (account := self._timed.books.accounts.get(name)) else None
 
     # Commands
 
     def _create(self, operation: Open) -> Fact:
-        asked, key = (OPENING_ACCOUNT, operation.account, operation.balance), ("request", operation.request_id or "")
-        recorded: Fact | None = None if operation.request_id is None else self._books.get(key)
+        asked, request_id = (OPENING_ACCOUNT, operation.account, operation.balance), operation.request_id
+        recorded: Fact | None = None if request_id is None else self._requests.get(request_id)
         if recorded is not None:
             return recorded if recorded.asked == asked else Fact(recorded.asked, ROW_ID_CONFLICT)
-        if self.balance(operation.account) is not None:
-            fact = Fact(asked, ACCOUNT_EXISTED)
-        elif (self.balance(OPENING_ACCOUNT) or 0) - operation.balance < BALANCE_MIN:
-            fact = Fact(asked, TransferStatus.COMMITTED_LIMIT_EXCEEDED)
-        else:
+        try:
+            self._timed.books.create(operation.account, operation.balance, Place())
             fact = Fact(asked, OPENED)
-            self._books.put(("account", operation.account), Settings())
-            self._books.pay(*asked)
-        if operation.request_id is not None:
-            self._books.new[key] = fact
+        except Refusal as refusal:
+            fact = Fact(asked, ACCOUNT_EXISTED if refusal.reason is Reason.ACCOUNT_EXISTS else refusal.reason.status)
+        if request_id is not None:
+            self._requests = copy(self._requests)
+            self._requests[request_id] = fact
         return fact
 
     def _decide(self, transaction: Transact) -> Outcome:
         legs, ids = transaction.legs, ids_of(transaction)
-        recorded: _Row | None = self._books.get(("transfer", ids[0]))
+        recorded: _Decided | None = self._decided.get(ids[0])
         if recorded is not None and recorded.place == 0 and self._are_same(recorded.legs, legs):
             return recorded.outcome
-        if recorded is not None or any(self._books.get(("transfer", id_)) for id_ in ids[1:]):
+        if recorded is not None or any(map(self._decided.get, ids[1:])):
             return Outcome(_NOTHING_ASKED, ROW_ID_CONFLICT)
-        outcome = self._run(transaction)
-        self._books.toggle(ids[0], outcome.reason.value, outcome.leg, outcome.available)
+        asked = (legs[0].source, legs[0].target, legs[0].amount)
+        try:
+            amounts = tuple([effect.amount for effect in self._run(transaction)])
+            outcome = Outcome(asked, TransferStatus.COMMITTED_OK, amounts=amounts)
+        except Refusal as refusal:
+            outcome = Outcome(asked, refusal.reason.status, refusal.available, refusal.reason, refusal.leg)
         for place, id_ in enumerate(ids):
-            self._books.new["transfer", id_] = _Row(legs, place, outcome)
+            self._decided[id_] = _Decided(legs, place, outcome)
         return outcome
 
     def _are_same(self, recorded: Sequence[Leg], legs: Sequence[Leg]) -> bool:
         """A currency is compared by what it means (K25)."""
         if recorded == legs or len(recorded) != len(legs):
             return recorded == legs
-        meant = [attrs.evolve(leg, currency=meaning(self._books, leg.currency)) for leg in (*recorded, *legs)]
+        meant_by = self._timed.books.currencies.meant_by
+        meant = [attrs.evolve(leg, currency=meant_by(leg.currency)) for leg in (*recorded, *legs)]
         return meant[: len(legs)] == meant[len(legs) :]
 
-    def _run(self, transaction: Transact) -> Outcome:
-        """The legs write to a layer of their own, which is dropped if one is refused."""
-        books, first, amounts = self._books, transaction.legs[0], list[int]()
-        trial, asked = (
-            Books({}, (books.new, *books.older), books.fingerprint),
-            (first.source, first.target, first.amount),
-        )
-        try:
-            with self._at_its_time(transaction, trial) if self._times.matter else nullcontext(0) as time_ns:
-                for id_, leg in legs_by_id(transaction):
-                    amounts.append(Rules(trial, time_ns).run(leg, id_))
-        except Refusal as refusal:
-            return Outcome(asked, refusal.reason.status, refusal.available, refusal.reason, len(amounts) + 1)
-        books.new |= trial.new
-        books.fingerprint = trial.fingerprint
-        return Outcome(asked, TransferStatus.COMMITTED_OK, amounts=tuple(amounts))
-
-    @contextmanager
-    def _at_its_time(self, transaction: Transact, trial: Books) -> Iterator[int]:
-        """Set the clocks of the accounts that a transaction names, and give it its time. Raises _TooLate."""
-        accounts = {name: None for leg in transaction.legs for name in (leg.source, leg.target) if name}
-        clock_ns = max([trial.reserved(account).clock_ns for account in accounts], default=0)
+    def _run(self, transaction: Transact) -> list[Effect]:
+        """Run it at its time. Raises _TooLate, or a Refusal, which leaves the clocks as they were."""
+        legs = dict(legs_by_id(transaction))
+        if not self._times.matter:
+            return self._timed.books.transact(legs, Place())
+        timed = self._timed.copy()
+        names = {name: None for leg in transaction.legs for name in (leg.source, leg.target) if name}
+        clock_ns = max([timed.clock(name).now_ns for name in names], default=0)
         known_ns = self._times.of_transaction(transaction)
         time_ns = max(clock_ns, self._times.earliest[transaction.tx_id]) if known_ns is None else known_ns
         if time_ns < clock_ns:
             raise _TooLate
-        for account in accounts:
-            trial.advance(account, time_ns)
-        changes = [trial.reserved(account).next_change_ns for account in accounts]
-        try:
-            yield time_ns
-        finally:
-            if known_ns is None:
-                changes += [trial.reserved(account).next_change_ns for account in accounts]
-                ends = [over_everywhere(leg.last_day) for leg in transaction.legs if leg.last_day]
-                changes += [end_ns for end_ns in ends if end_ns > time_ns]
-                self.doubt.from_ns = min([self.doubt.from_ns, *changes])
+        for name in names:
+            timed.advance(name, time_ns)
+        if known_ns is None:
+            ends = [day_over_ns(leg.last_day) for leg in transaction.legs if leg.last_day]
+            self.doubt.add(
+                *map(timed.next_change_ns, names), *[end_ns for end_ns in ends if time_ns < end_ns < TIME_NS_MAX]
+            )
+        effects = timed.books.transact(legs, Place(time_ns=time_ns))
+        for leg_id in legs:
+            timed.schedule(leg_id)
+        if known_ns is None:
+            self.doubt.add(*map(timed.next_change_ns, names))
+        self._timed = timed
+        return effects
 
 
-def _transfer_in(row: _Row) -> Outcome:
+def _transfer_in(row: _Decided) -> Outcome:
     """What a question for the outcome of this id is answered with. A leg that took effect has what it moved."""
     number, outcome = max(row.place, 1), row.outcome
     leg = row.legs[number - 1]

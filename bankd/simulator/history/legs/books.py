@@ -1,61 +1,84 @@
-"""The values of the bank with all rules, kept so that a changed copy costs little.
+"""The reference bank's books as a search needs them: a changed copy costs little, and each account has a clock.
 
 The state of the plain bank follows from the commands and their answers, in any order. This one does not: of two
 updates of a floor, the later one counts. So it keeps a `fingerprint` of all that can depend on the order.
 
-Each account has a clock of its own, and a hold expires for each of its two accounts when that clock passes its time.
-One clock for the bank would connect all calls, and the search could no longer leave those of other accounts for later.
+A hold expires for each of its two accounts when the clock of that account passes its time. One clock for the bank would
+connect all calls, and the search could no longer leave those of other accounts for later.
+
+Limits: holds expire exactly at their time, however many are due, and no call has a caller (`Times.crowded_ns`).
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from copy import copy
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import attrs
 
-from bankd.simulator.history.bank import Key
-from bankd.simulator.history.legs.times import period_end
 from bankd.simulator.history.real_time import NEVER
-from bankd.simulator.history.records import Limit
-from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, AccountId, AccountState
+from bankd.simulator.reference.rules import Account, Books, ReferenceHold, Reversible
+from bankd.types import OPENING_ACCOUNT, AccountId
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 NEW_VALUES_MAX: Final = 32  # each write copies the newest layer, so a larger one is closed
 
-Tally = tuple[str, str, str, int]  # the direction, the period, `since` and `end_ns` of a `Used`
+
+@attrs.define(eq=False)
+class Layers(MutableMapping[K, V]):
+    """A dict whose copies share its older layers. Only the newest layer is written to. None marks a deleted key.
+
+    `essence` returns the part of a value that can depend on the order of commands, or None if no part can.
+    """
+
+    _essence: Callable[[V], object]
+    _new: dict[K, V | None] = attrs.field(factory=dict)
+    _older: tuple[Mapping[K, V | None], ...] = ()
+    _size: int = 0
+    fingerprint: int = 0  # 128 bits, of all keys with their essences
+
+    def __copy__(self) -> "Layers[K, V]":
+        """Layers of similar sizes are merged, so that there are few, and each value is copied a few times only."""
+        if len(self._new) > NEW_VALUES_MAX:
+            merged, older = self._new, self._older
+            while older and len(older[0]) < 4 * len(merged):
+                merged, older = {**older[0], **merged}, older[1:]
+            self._new, self._older = {}, (merged, *older)
+        return Layers(self._essence, dict(self._new), self._older, self._size, self.fingerprint)
+
+    def get(self, key: K, default: Any = None) -> Any:
+        for layer in (self._new, *self._older):
+            if key in layer:
+                return layer[key] or default
+        return default
+
+    def __getitem__(self, key: K) -> V:
+        value: V | None = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    def __setitem__(self, key: K, value: V | None) -> None:
+        old, self._new[key] = self.get(key), value
+        self._size += (value is not None) - (old is not None)
+        before, after = old and self._essence(old), value and self._essence(value)
+        if before != after:
+            self.fingerprint ^= _hashed(key, before) ^ _hashed(key, after)
+
+    def __delitem__(self, key: K) -> None:
+        self[key] = None
+
+    def __iter__(self) -> Iterator[K]:
+        return filter(self.get, {key: None for layer in (self._new, *self._older) for key in layer})
+
+    def __len__(self) -> int:
+        return self._size
 
 
-class Settings(NamedTuple):
-    currency: str = ""  # the default currency, with or without a code
-    floor: int = 0
-    ceiling: int = BALANCE_MAX
-    state: AccountState = AccountState.OPEN
-    labels: tuple[tuple[str, str], ...] = ()
-
-
-class Used(NamedTuple):
-    """A velocity limit, and what it has counted in the period that ends at `end_ns`. The leg `since` has set it."""
-
-    limit: Limit
-    since: str
-    end_ns: int
-    amount: int = 0
-    payments: int = 0
-
-    @property
-    def tally(self) -> Tally:
-        return self.limit.direction, self.limit.period, self.since, self.end_ns
-
-
-class Hold(NamedTuple):
-    """`held` stays as it is when the hold expires."""
-
-    source: AccountId
-    target: AccountId
-    due_ns: int
-    held: int
-    tallies: tuple[Tally, ...]  # that have counted it
-    parts: int = 0
-    is_captured: bool = False
+def _hashed(key: object, essence: object) -> int:
+    return 0 if essence is None else int.from_bytes(blake2b(ascii((key, essence)).encode(), digest_size=16).digest())
 
 
 class _Due(NamedTuple):
@@ -76,100 +99,60 @@ def _merged(one: _Due | None, other: _Due | None) -> _Due | None:
     return _Due(first.due_ns, first.hold, low.rank + 1 if low else 1, high, low)
 
 
-class Reserved(NamedTuple):
-    """All of an account that changes with time, as of its clock."""
-
-    clock_ns: int = 0
-    held: int = 0
-    incoming: int = 0
-    limits: tuple[Used, ...] = ()  # in the order in which they are tested
-    due: _Due | None = None  # it may have holds that have ended
-
-    @property
-    def next_change_ns(self) -> int:
-        return min([self.due.due_ns if self.due else NEVER, *[used.end_ns for used in self.limits]])
-
-    def with_hold(self, account: AccountId, id_: str, hold: Hold) -> "Reserved":
-        due = self.due if hold.due_ns == NEVER else _merged(self.due, _Due(hold.due_ns, id_))
-        return self._grown(account, hold, hold.held)._replace(due=due)
-
-    def reduced(self, account: AccountId, hold: Hold, captured: int, released: int) -> "Reserved":
-        """What is released goes back to the limits that counted it (K44)."""
-        is_unused = released == hold.held > 0 and not hold.is_captured
-        limits = [
-            used._replace(amount=used.amount - released, payments=used.payments - is_unused)
-            if used.tally in hold.tallies and (used.limit.direction == "out") == (account == hold.source)
-            else used
-            for used in self.limits
-        ]
-        return self._grown(account, hold, -captured - released)._replace(limits=tuple(limits))
-
-    def _grown(self, account: AccountId, hold: Hold, amount: int) -> "Reserved":
-        if account == hold.source:
-            return self._replace(held=self.held + amount)
-        return self._replace(incoming=self.incoming + amount)
-
-
-_NOTHING_RESERVED: Final = Reserved()
+class Clock(NamedTuple):
+    now_ns: int = 0
+    due: _Due | None = None  # the holds of its account; some may have ended
 
 
 @attrs.define(eq=False)
-class Books:
-    """Values are in layers, the newest first. Only the newest one is written to."""
+class TimedBooks:
+    """The fingerprint leaves out what follows from the rest: balances, reversals, currencies, closings and heaps."""
 
-    new: dict[Key, Any] = attrs.field(factory=lambda: {("account", OPENING_ACCOUNT): Settings()})
-    older: tuple[Mapping[Key, Any], ...] = ()
-    fingerprint: int = 0  # 128 bits, of settings, holds and clocks, and of what the outcomes say besides their status
+    books: Books
+    clocks: Layers[AccountId, Clock]
 
-    def copy(self) -> "Books":
-        return Books(dict(self.new), self.older, self.fingerprint)
+    @classmethod
+    def empty(cls) -> "TimedBooks":
+        accounts = Layers[AccountId, Account](lambda account: account[1:])  # all but the balance
+        accounts[OPENING_ACCOUNT] = Account()
+        holds, reversible = Layers[str, ReferenceHold](lambda hold: hold), Layers[str, Reversible](lambda _: None)
+        return cls(Books(accounts, holds, reversible), Layers(lambda clock: clock.now_ns))
 
-    def get(self, key: Key) -> Any:
-        if key in self.new:
-            return self.new[key]
-        for layer in self.older:
-            if key in layer:
-                return layer[key]
-        return None
+    def copy(self) -> "TimedBooks":
+        return TimedBooks(self.books.copy(), copy(self.clocks))
 
-    def close_layer(self) -> None:
-        """Layers of similar sizes are merged, so that there are few, and each value is copied a few times only."""
-        if len(self.new) > NEW_VALUES_MAX:
-            merged, older = self.new, self.older
-            while older and len(older[0]) < 4 * len(merged):
-                merged, older = {**older[0], **merged}, older[1:]
-            self.new, self.older = {}, (merged, *older)
+    @property
+    def fingerprint(self) -> int:
+        accounts, holds = self.books.accounts, self.books.holds
+        assert isinstance(accounts, Layers)
+        assert isinstance(holds, Layers)
+        return accounts.fingerprint ^ holds.fingerprint ^ self.clocks.fingerprint
 
-    def toggle(self, *value: object) -> None:
-        """Add a value to the fingerprint, or take it out again."""
-        self.fingerprint ^= int.from_bytes(blake2b(ascii(value).encode(), digest_size=16).digest())
+    def clock(self, name: AccountId) -> Clock:
+        return self.clocks.get(name) or Clock()
 
-    def put(self, key: Key, value: Settings | Hold | Reserved) -> None:
-        """Write a value that can depend on the order. A heap is left out: it follows from the holds and the clock."""
-        for one in self.get(key), value:
-            if one is not None:
-                self.toggle(key, one._replace(due=None) if isinstance(one, Reserved) else one)
-        self.new[key] = value
+    def next_change_ns(self, name: AccountId) -> int:
+        """When time alone may change this account next."""
+        due, account = self.clock(name).due, self.books.accounts.get(name) or Account()
+        return min([due.due_ns if due else NEVER, *[counter.ends_ns for counter in account.velocity]])
 
-    def balance(self, account: AccountId) -> int | None:
-        """None: no such account."""
-        return None if self.get(("account", account)) is None else self.get(("balance", account)) or 0
+    def schedule(self, hold_id: str) -> None:
+        """Let the clocks of its accounts end a new hold, if it is open and can expire."""
+        if (hold := self.books.holds.get(hold_id)) and hold.expires_ns is not None:
+            for name in {hold.source, hold.target}:
+                now_ns, due = self.clock(name)
+                self.clocks[name] = Clock(now_ns, _merged(due, _Due(hold.expires_ns, hold_id)))
 
-    def pay(self, source: AccountId, target: AccountId, amount: int) -> None:
-        self.new["balance", source] = (self.get(("balance", source)) or 0) - amount
-        self.new["balance", target] = (self.get(("balance", target)) or 0) + amount
+    def advance(self, name: AccountId, time_ns: int) -> None:
+        """Set the clock of an account: its holds that are due expire, and new periods begin.
 
-    def reserved(self, account: AccountId) -> Reserved:
-        return self.get(("reserved", account)) or _NOTHING_RESERVED
-
-    def advance(self, account: AccountId, time_ns: int) -> None:
-        """Set the clock of an account: its holds that are due expire, and new periods begin."""
-        reserved = self.reserved(account)
-        while (first := reserved.due) is not None and first.due_ns <= time_ns:
-            hold: Hold = self.get(("hold", first.hold))
-            reserved = reserved.reduced(account, hold, 0, hold.held)._replace(due=_merged(first.left, first.right))
-        limits = [
-            used if time_ns < used.end_ns else Used(used.limit, used.since, period_end(used.limit, time_ns))
-            for used in reserved.limits
-        ]
-        self.put(("reserved", account), reserved._replace(clock_ns=time_ns, limits=tuple(limits)))
+        An expired hold stays in the books for its other account. No leg can use it, because it is due.
+        """
+        books, due = self.books, self.clock(name).due
+        while due is not None and due.due_ns <= time_ns:
+            if hold := books.holds.get(due.hold):
+                books.unreserve(name, hold, captured=0, released=hold.held)
+            due = _merged(due.left, due.right)
+        self.clocks[name] = Clock(time_ns, due)
+        if (account := books.accounts.get(name)) and account.velocity:
+            books.accounts[name] = account._replace(velocity=tuple([one.at(time_ns) for one in account.velocity]))

@@ -14,17 +14,14 @@ from typing import Any
 
 import attrs
 
-from bankd.simulator.history.calls import Call
+from bankd.simulator.history.calls import HistoryCall
 from bankd.simulator.history.decisions import Finding
-from bankd.simulator.history.legs.books import Settings
 from bankd.simulator.history.legs.claims import Placed
 from bankd.simulator.history.legs.holds import Holds, Step
-from bankd.simulator.history.legs.rules import NO_CREDITS, NO_DEBITS, settings_in
-from bankd.simulator.history.legs.times import Times, over_everywhere
+from bankd.simulator.history.legs.times import Times
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
-    Leg,
     Move,
     Moved,
     Open,
@@ -34,6 +31,8 @@ from bankd.simulator.history.records import (
     legs_by_id,
     transactions_of,
 )
+from bankd.simulator.reference.limits import day_over_ns
+from bankd.simulator.reference.rules import NO_CREDITS, NO_DEBITS, Account, Leg
 from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, AccountId, AccountState, LegKind, Reason, TransferStatus
 
 Setting = tuple[AccountId, str]  # an account, and "floor", "ceiling" or "state"
@@ -63,7 +62,7 @@ def broken_bounds(placed: Placed) -> list[Finding]:
     return [*accounts.holds.findings.values(), *accounts.findings.values(), *periods.findings[:1]]
 
 
-def _legs(call: Call) -> Iterator[tuple[str, Leg]]:
+def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
     """The legs that took effect, or without an answer all. Each comes with its id, and with the amount that it took."""
     match call.operation, call.result:
         case Open(account, balance), None | Opened(success=True):
@@ -80,7 +79,7 @@ def _legs(call: Call) -> Iterator[tuple[str, Leg]]:
                 )
 
 
-def _sizes_of_holds(calls: Sequence[Call]) -> Counter[str]:
+def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:
     """The most that a hold can have reserved, by its id."""
     sizes = Counter[str]()
     for call in calls:
@@ -90,7 +89,7 @@ def _sizes_of_holds(calls: Sequence[Call]) -> Counter[str]:
     return sizes
 
 
-def _found_no_hold(call: Call) -> Leg | None:
+def _found_no_hold(call: HistoryCall) -> Leg | None:
     """The leg that was refused with HOLD_NOT_OPEN, unless an earlier leg of its transaction may have ended the hold."""
     match call.operation, call.result:
         case Transact(legs=legs), Transacted(reason=Reason.HOLD_NOT_OPEN, leg=number) if 0 <= number <= len(legs):
@@ -115,7 +114,7 @@ class _Periods:
                 text = f"{id_} is dated {leg.value_date} at index {index}, but {self._last_day} was closed before"
                 self.findings.append(Finding("K46", text, (self._closed_by, record)))
         for id_, leg, record in steps:
-            if leg.kind is LegKind.CLOSE_PERIOD and self._times.at_index(index)[1] < over_everywhere(leg.last_day):
+            if leg.kind is LegKind.CLOSE_PERIOD and self._times.at_index(index)[1] < day_over_ns(leg.last_day):
                 text = f"{id_} closes {leg.last_day} at index {index}, before that day has ended at UTC-12"
                 self.findings.append(Finding("K45", text, (record,)))
             if leg.kind is LegKind.CLOSE_PERIOD and leg.last_day > self._last_day:
@@ -139,14 +138,14 @@ class _Accounts:
         if leg.kind in PAYMENT_KINDS:
             self.losses[leg.source] += max(leg.amount, 0)
             self.gains[leg.target] += max(leg.amount, 0)
-        for name, value in settings_in(leg).items():
+        for name, value in leg.settings.items():
             self.doubtful[leg.source, name].add(value)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
         after: dict[Setting, set[Any]] = defaultdict(set)
         replaced = set[Setting]()
         for _, leg, _ in steps:
-            for name, value in settings_in(leg).items():
+            for name, value in leg.settings.items():
                 after[leg.source, name].add(value)
                 if not leg.exist_ok:
                     replaced.add((leg.source, name))
@@ -157,7 +156,7 @@ class _Accounts:
         self._move(index, [step for step in steps if step.leg.amount and step.leg.kind is not LegKind.RELEASE])
         self.settings |= {setting: after[setting] for setting in replaced}
 
-    def read(self, index: int, call: Call, record: int) -> None:
+    def read(self, index: int, call: HistoryCall, record: int) -> None:
         if isinstance(call.operation, Balance) and isinstance(call.result, BalanceFound):
             account, found = call.operation.account, call.result.balance
             self.holds.read(index, account, call.result, record)
@@ -200,7 +199,7 @@ class _Accounts:
                 self._find("M7", account, text, record)
 
     def _known(self, setting: Setting) -> set[Any]:
-        return self.settings.get(setting) or {getattr(Settings(), setting[1])}
+        return self.settings.get(setting) or {getattr(Account(), setting[1])}
 
     def _possible(self, account: AccountId, name: str) -> set[Any]:
         return self._known((account, name)) | self.doubtful.get((account, name), set())

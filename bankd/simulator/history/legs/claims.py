@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from bankd.simulator.history.calls import Call, Name, Part, rows_of
+from bankd.simulator.history.calls import HistoryCall, Name, Part, rows_of
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.evidence import seen_since
 from bankd.simulator.history.real_time import LONG_AGO, Bounds, RealTime
@@ -39,7 +39,7 @@ UNDECIDED: Final = -1  # in place of a log index: the answer records nothing, or
 
 
 class Carrier(NamedTuple):
-    call: Call
+    call: HistoryCall
     asked: Operation  # with one id: a row of a batch is a transaction here
 
 
@@ -51,7 +51,7 @@ class Placed:
     """
 
     part: Part
-    origins: Sequence[Call]
+    origins: Sequence[HistoryCall]
     claims: frozenset[int]
 
 
@@ -66,11 +66,13 @@ class Claims:
     unindexed: int = 0  # how many answers name no log index
     # The rows that may have decided an id. Of equal calls, only the first is here.
     _carriers: dict[Name, list[Carrier]] = attrs.field(factory=lambda: defaultdict(list))
-    _decided: dict[Name, tuple[int, Call]] = attrs.field(factory=dict)
-    _claimed: dict[Name, list[Call]] = attrs.field(factory=dict)  # each different answer, as a call of its own
-    _exact: list[tuple[int, Call, Call]] = attrs.field(factory=list)  # a place, the call there, and the real call
-    _loose: list[tuple[Call, Call]] = attrs.field(factory=list)  # the same without a place
-    _claims: set[Call] = attrs.field(factory=set)
+    _decided: dict[Name, tuple[int, HistoryCall]] = attrs.field(factory=dict)
+    _claimed: dict[Name, list[HistoryCall]] = attrs.field(factory=dict)  # each different answer, as a call of its own
+    _exact: list[tuple[int, HistoryCall, HistoryCall]] = attrs.field(
+        factory=list
+    )  # a place, the call there, and the real call
+    _loose: list[tuple[HistoryCall, HistoryCall]] = attrs.field(factory=list)  # the same without a place
+    _claims: set[HistoryCall] = attrs.field(factory=set)
 
     def __attrs_post_init__(self) -> None:
         carried: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
@@ -91,7 +93,9 @@ class Claims:
 
     def placed(self, bounds: Bounds) -> Placed:
         """`bounds` must come from `real_time` after all parts have added to it."""
-        ranged: list[tuple[int, int | None, Call, Call]]  # the first place, the last one, the call, the real call
+        ranged: list[
+            tuple[int, int | None, HistoryCall, HistoryCall]
+        ]  # the first place, the last one, the call, the real call
         ranged = [(place, place, call, origin) for place, call, origin in _with_reads_joined(self._exact)]
         for call, origin in self._loose:
             if call.return_ns is None:
@@ -109,10 +113,10 @@ class Claims:
 
     # Writes
 
-    def _write(self, call: Call) -> None:
+    def _write(self, call: HistoryCall) -> None:
         if call.index is not None:
             self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
-        new: list[tuple[int, int, Call]] = []  # the row, where it was decided, the row as a call
+        new: list[tuple[int, int, HistoryCall]] = []  # the row, where it was decided, the row as a call
         for row, (key, (index, one)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
             if index == UNDECIDED:
                 self._add(one, call)
@@ -127,7 +131,7 @@ class Claims:
                 new.append((row, index, one))
         self._claim(call, new)
 
-    def _claim(self, call: Call, new: Sequence[tuple[int, int, Call]]) -> None:
+    def _claim(self, call: HistoryCall, new: Sequence[tuple[int, int, HistoryCall]]) -> None:
         """The rows of a batch stay together, unless another call may have decided some of them."""
         carriers = [self._carriers[key] for _, _, one in new for key in _keys(one)]
         if len(new) > 1 and len({index for _, index, _ in new}) == 1 and all(len(ones) == 1 for ones in carriers):
@@ -138,7 +142,7 @@ class Claims:
             self._claims.add(claim)
             self._exact.append((2 * index, claim, origin))
 
-    def _decide(self, key: Name, index: int, call: Call, called: int) -> None:
+    def _decide(self, key: Name, index: int, call: HistoryCall, called: int) -> None:
         """The answer to this call says that an id, which was first sent at `called`, was decided at this index."""
         first_index, first = self._decided.setdefault(key, (index, call))
         if index != first_index:
@@ -149,7 +153,7 @@ class Claims:
             )
         self.real_time.add(2 * index, called, call.return_ns, call.number)
 
-    def _add(self, call: Call, origin: Call) -> None:
+    def _add(self, call: HistoryCall, origin: HistoryCall) -> None:
         """Add what claims nothing: an id conflict, or an answer that does not show where its fields decided."""
         if call.index is not None:
             self._exact.append((2 * call.index + isinstance(call.operation, Balance | OutcomeOf), call, origin))
@@ -159,7 +163,7 @@ class Claims:
 
     # Reads
 
-    def _read(self, call: Call, operation: Balance | OutcomeOf) -> None:
+    def _read(self, call: HistoryCall, operation: Balance | OutcomeOf) -> None:
         mode, index = operation.mode, call.index
         if index is not None:
             if isinstance(mode, AtLeast) and index < mode.index:
@@ -177,11 +181,11 @@ class Claims:
         else:
             self.unindexed += 1
 
-    def _find(self, promise: str, text: str, *calls: Call) -> None:
+    def _find(self, promise: str, text: str, *calls: HistoryCall) -> None:
         self.findings.append(Finding(promise, text, tuple([call.number for call in calls])))
 
 
-def _keys(call: Call) -> Sequence[Name]:
+def _keys(call: HistoryCall) -> Sequence[Name]:
     """The id of each row or transaction that a call writes."""
     match call.operation:
         case Open(request_id=request_id):
@@ -193,12 +197,12 @@ def _keys(call: Call) -> Sequence[Name]:
     return ()
 
 
-def _is_conflict(call: Call, row: int) -> bool:
+def _is_conflict(call: HistoryCall, row: int) -> bool:
     result = call.result
     return isinstance(result, Conflict) or (isinstance(result, Moved) and result.statuses[row] == ROW_ID_CONFLICT)
 
 
-def _answers(call: Call) -> Iterator[tuple[int, Call]]:
+def _answers(call: HistoryCall) -> Iterator[tuple[int, HistoryCall]]:
     """For each id of an answered write: the index at which it was decided, and a call of that id alone."""
     match call.result:
         case Moved(statuses=statuses, decided=decided):
@@ -211,13 +215,13 @@ def _answers(call: Call) -> Iterator[tuple[int, Call]]:
             yield UNDECIDED, call
 
 
-def _first_with(claim: Call, carriers: Sequence[Carrier]) -> Call:
+def _first_with(claim: HistoryCall, carriers: Sequence[Carrier]) -> HistoryCall:
     """The first of these calls that asked for what the claim has."""
     [own] = _units(claim.operation)
     return next(call for call, asked in carriers if asked == own)
 
 
-def _differ_in_codes(answered: Call, carriers: Sequence[Carrier]) -> bool:
+def _differ_in_codes(answered: HistoryCall, carriers: Sequence[Carrier]) -> bool:
     """Whether its id was also sent with other codes alone.
 
     That is a retry once the default currency has such a code (K25). Before, the two are decided differently, and no
@@ -237,7 +241,9 @@ def _units(operation: Operation) -> list[Operation]:
     return list(transactions_of(operation)) if isinstance(operation, Move | Transact) else [operation]
 
 
-def _with_reads_joined(exact: Sequence[tuple[int, Call, Call]]) -> Iterator[tuple[int, Call, Call]]:
+def _with_reads_joined(
+    exact: Sequence[tuple[int, HistoryCall, HistoryCall]],
+) -> Iterator[tuple[int, HistoryCall, HistoryCall]]:
     for place, group in groupby(sorted(exact, key=lambda one: one[0]), key=lambda one: one[0]):
         if place % 2 == 0:
             yield from group

@@ -12,10 +12,13 @@ from typing import NamedTuple
 
 import attrs
 
+from bankd.core.velocity import Limit
 from bankd.simulator.history.decisions import Finding
-from bankd.simulator.history.legs.times import Times, ends_hold, expiry, period_end
+from bankd.simulator.history.legs.times import Times, expiry
 from bankd.simulator.history.real_time import NEVER
-from bankd.simulator.history.records import BalanceFound, Leg, Limit
+from bankd.simulator.history.records import BalanceFound
+from bankd.simulator.reference.limits import period_end_ns
+from bankd.simulator.reference.rules import Leg
 from bankd.types import AccountId, LegKind
 
 Side = tuple[AccountId, str]  # an account, and "held" or "incoming"
@@ -45,7 +48,7 @@ class _Used:
 
 
 @attrs.define(eq=False)
-class _Hold:
+class _FollowedHold:
     step: Step
     index: int
     due_max_ns: int
@@ -65,7 +68,7 @@ class Holds:
     findings: dict[object, Finding] = attrs.field(factory=dict)
     least: Counter[Side] = attrs.field(factory=Counter)
     most: Counter[Side] = attrs.field(factory=Counter)
-    _holds: dict[str, _Hold] = attrs.field(factory=dict)
+    _holds: dict[str, _FollowedHold] = attrs.field(factory=dict)
     _doubtful: set[str] = attrs.field(factory=set)  # holds that a write without a place may have placed or changed
     _maybe_due: list[tuple[int, str]] = attrs.field(factory=list)  # these two are heaps
     _surely_due: list[tuple[int, str]] = attrs.field(factory=list)
@@ -86,7 +89,7 @@ class Holds:
             self._limits.pop(leg.source, None)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
-        """Call this for each index that has a call, in their order."""
+        """HistoryCall this for each index that has a call, in their order."""
         earliest, latest = self.times.at_index(index)
         settlements, setters = defaultdict[str, list[Step]](list), defaultdict[AccountId, list[Leg]](list)
         for step in steps:
@@ -98,7 +101,9 @@ class Holds:
         counted = [(step, self._counting(step.leg, earliest) if earliest == latest else []) for step in steps]
         for step, limits in counted:
             if step.leg.kind is LegKind.HOLD and step.leg.amount:
-                self._place(_Hold(step, index, expiry(step.leg, latest), step.leg.amount, counted_by=limits), earliest)
+                self._place(
+                    _FollowedHold(step, index, expiry(step.leg, latest), step.leg.amount, counted_by=limits), earliest
+                )
             else:
                 for used in limits:
                     used.replace(0, step.leg.amount)
@@ -126,7 +131,7 @@ class Holds:
             text = f"was not open at index {index}, before its expiry time and with {hold.left} left"
             self._find("K40", leg.hold, text, hold.step.record, record)
 
-    def _place(self, hold: _Hold, earliest_ns: int) -> None:
+    def _place(self, hold: _FollowedHold, earliest_ns: int) -> None:
         self._holds[hold.step.id] = hold
         self._book(hold)
         if not hold.step.leg.never_expires:
@@ -136,7 +141,7 @@ class Holds:
     def _settle(self, id_: str, index: int, earliest_ns: int, steps: Sequence[Step]) -> None:
         """These are the captures and releases of one hold in one entry."""
         hold, records = self._holds.get(id_), [step.record for step in steps]
-        taken, ends = sum([step.leg.amount for step in steps]), sum([ends_hold(step.leg) for step in steps])
+        taken, ends = sum([step.leg.amount for step in steps]), sum([step.leg.ends_hold for step in steps])
         if hold is None:
             if id_ not in self._doubtful:
                 self._find("M9", id_, f"was captured or released at index {index}, but it had never opened", *records)
@@ -161,7 +166,7 @@ class Holds:
             hold.is_expired = True
             self._book(hold)
 
-    def _book(self, hold: _Hold) -> None:
+    def _book(self, hold: _FollowedHold) -> None:
         """Bring the sums up to date after a hold has changed."""
         least = hold.left if hold.is_surely_open and hold.step.id not in self._doubtful else 0
         before, hold.booked = hold.booked, (least, 0 if hold.is_expired else hold.left, least + hold.captured)
@@ -179,7 +184,7 @@ class Holds:
         for account, direction in (leg.source, "out"), (leg.target, "in"):
             limits = self._limits.get(account, [])
             limits[:] = [
-                _Used(one.limit, period_end(one.limit, time_ns)) if one.end_ns <= time_ns else one for one in limits
+                _Used(one.limit, period_end_ns(one.limit, time_ns)) if one.end_ns <= time_ns else one for one in limits
             ]
             counting += [used for used in limits if used.limit.direction == direction]
         return counting

@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Final
 
 from bankd.simulator.history.all_orders import AllOrders, State, WorkExhausted
-from bankd.simulator.history.calls import Call, Part, agrees
+from bankd.simulator.history.calls import HistoryCall, Part, agrees
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.json_lines import operation_text, result_text
 from bankd.simulator.history.legs.bank import FullBank
@@ -64,7 +64,7 @@ class LogOrders(AllOrders):
         if before < place and place in self._certain:
             raise _NoOrder
 
-    def _idle_ordered(self, state: State, in_progress: Sequence[Call]) -> State:
+    def _idle_ordered(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
         """A refusal records its ids and changes nothing else. So it can come as soon as it fits.
 
         Only a read that does not find one of these ids must come before it.
@@ -76,7 +76,7 @@ class LogOrders(AllOrders):
         return state
 
 
-def _is_refusal(call: Call) -> bool:
+def _is_refusal(call: HistoryCall) -> bool:
     match call.result:
         case Moved(statuses=statuses):
             return TransferStatus.COMMITTED_OK not in statuses
@@ -110,7 +110,7 @@ def _certain_places(part: Part) -> Iterator[int]:
                     return
 
 
-def _limits_depend_on_order(calls: Sequence[Call]) -> bool:
+def _limits_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
     writes = [call for call in calls if not _is_refusal(call)]
     legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
     limited = {("account", leg.source) for leg in legs if leg.velocity}
@@ -148,7 +148,7 @@ def _finding(placed: Placed, number: int) -> Finding:
     return Finding("R1", f"{where} this cannot be: {'; '.join(texts)}{more}", tuple(dict.fromkeys(records)))
 
 
-def proposed_order(part: Part, work_max: int) -> list[Call]:
+def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
     """The real calls in an order that the log indexes suggest. It may be wrong or incomplete."""
     real_time = RealTime()
     placed = Claims(part, real_time).placed(real_time.bounds())
@@ -160,17 +160,17 @@ def proposed_order(part: Part, work_max: int) -> list[Call]:
         return []
     assert isinstance(orders.last.bank, FullBank)
     origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
-    trail, writes = orders.last.bank.trail, list[Call]()
+    trail, writes = orders.last.bank.trail, list[HistoryCall]()
     while trail is not None:
         trail, operation = trail
         writes.append(origins[id(operation)])
     return list(_with_other_calls(part, list(dict.fromkeys(reversed(writes)))))
 
 
-def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
+def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
     """The writes in their order. Each other answered call comes as early as real time and its answer allow."""
-    bank, known, done = part.bank(), set(writes), set[Call]()
-    returns, ready = deque(part.returns), list[Call]()
+    bank, known, done = part.bank(), set(writes), set[HistoryCall]()
+    returns, ready = deque(part.returns), list[HistoryCall]()
     waiting = deque([call for call in part.calls if call.result is not None and call not in known])
     for write in (*writes, None):
         fitting, latest_ns = True, NEVER if write is None else _decided_ns(write, part)
@@ -194,7 +194,7 @@ def _with_other_calls(part: Part, writes: Sequence[Call]) -> Iterator[Call]:
             yield write
 
 
-def _decided_ns(write: Call, part: Part) -> int:
+def _decided_ns(write: HistoryCall, part: Part) -> int:
     """The time of the log at which a write has decided its last id, or 0 if that is not known."""
     transactions = transactions_of(write.operation) if isinstance(write.operation, Move | Transact) else ()
     return max([part.times.of_transaction(one) or 0 for one in transactions], default=0)

@@ -7,17 +7,13 @@ the empty entries of an idle leader. Such a moment is only known to lie between 
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from datetime import date, timedelta
 from itertools import accumulate, pairwise
-from typing import Final
 
 import attrs
 
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.real_time import NEVER
 from bankd.simulator.history.records import (
-    Leg,
-    Limit,
     Move,
     Moved,
     OutcomeFound,
@@ -29,50 +25,14 @@ from bankd.simulator.history.records import (
     legs_by_id,
     transactions_of,
 )
-from bankd.types import (
-    EXPIRES_IN_MS_DEFAULT,
-    EXPIRIES_MAX,
-    HOLDS_MAX,
-    HOLDS_RESERVED,
-    ROW_ID_CONFLICT,
-    ROW_MALFORMED,
-    TIME_NS_MAX,
-    LegKind,
-    LogIndex,
-    Reason,
-)
-
-_MINUTE_NS: Final = 60 * 10**9
-_DAY_NS: Final = 24 * 60 * _MINUTE_NS
-_FIRST_DAY: Final = date(1970, 1, 1)
+from bankd.simulator.reference.rules import EXPIRIES_MAX, HOLDS_MAX, HOLDS_RESERVED, Leg
+from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, LogIndex, Reason
 
 
 def expiry(hold: Leg, placed_ns: int) -> int:
     """When a hold is due, or NEVER."""
-    lifetime_ms = EXPIRES_IN_MS_DEFAULT if hold.expires_in_ms is None else hold.expires_in_ms
-    return NEVER if hold.never_expires else min(placed_ns + lifetime_ms * 10**6, NEVER)
-
-
-def period_end(limit: Limit, time_ns: int) -> int:
-    """When the period ends that contains this moment. The limit may be invalid, if its call got no answer."""
-    offset_ns = limit.utc_offset_minutes * _MINUTE_NS
-    end = _FIRST_DAY + timedelta(min(max(time_ns + offset_ns, -_DAY_NS), TIME_NS_MAX) // _DAY_NS + 1)
-    while (limit.period == "week" and end.weekday()) or (limit.period == "month" and end.day > 1):
-        end += timedelta(1)
-    return (end - _FIRST_DAY).days * _DAY_NS - offset_ns
-
-
-def over_everywhere(day: str) -> int:
-    """When a day has ended at UTC-12 (K45). An invalid one, whose call got no answer, never ends."""
-    try:
-        return ((date.fromisoformat(day) - _FIRST_DAY).days + 1) * _DAY_NS + 12 * 60 * _MINUTE_NS
-    except ValueError:
-        return NEVER
-
-
-def ends_hold(leg: Leg) -> bool:
-    """Whether a leg that takes effect ends its hold, whatever that still has."""
-    return leg.rest or (leg.kind is LegKind.CAPTURE and not leg.keep_open)
+    due_ns = hold.expiry_ns(placed_ns)
+    return NEVER if due_ns is None else min(due_ns, NEVER)
 
 
 @attrs.define(eq=False)
@@ -147,7 +107,7 @@ class Times:
             for id_, leg in legs_by_id(record.operation):
                 if leg.kind is LegKind.HOLD and (record.result is None or reason is Reason.OK):
                     holds.add((id_, None if placed is None else expiry(leg, placed)))
-                elif reason is Reason.OK and ends_hold(leg):
+                elif reason is Reason.OK and leg.ends_hold:
                     gone.add(leg.hold)
         if is_full or len(holds) >= HOLDS_MAX - HOLDS_RESERVED:
             return 0

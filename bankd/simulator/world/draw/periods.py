@@ -14,7 +14,8 @@ import attrs
 
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.versions import PERIODS_SINCE
-from bankd.simulator.world.clocks import EPOCH_NS, MS, S, day_over_ns
+from bankd.simulator.reference.limits import day_over_ns
+from bankd.simulator.world.clocks import EPOCH_NS, MS, S
 from bankd.simulator.world.draw.holds import has_holds
 from bankd.simulator.world.draw.transactions import DAYS, given, has_transactions, make_leg
 from bankd.simulator.world.plans.plan import READ_MODES, Ask, NodeTraits, Operation, Plan, Request, Submit
@@ -64,10 +65,10 @@ def _request(stream: Stream, tx_id: TxId) -> Request:
         return stream.pick((Ask("periods", mode), Ask("periods", mode), Ask("rows", mode, {"kinds": "close_period"})))
     day = stream.pick((*DAYS, DAYS[1], DAYS[1], stream.pick(EARLIER_DAYS)))
     shared = given(value_date=stream.chance(PPM // 4) and day)
-    return Submit((Transaction(tx_id, tuple(_legs(stream, day)), shared),))
+    return Submit((Transaction(tx_id, tuple(closing_legs(stream, day)), shared),))
 
 
-def _legs(stream: Stream, day: str) -> Iterator[Leg]:
+def closing_legs(stream: Stream, day: str) -> Iterator[Leg]:
     """Yield a closing, a payment on its day, or both in any order. Sometimes a last leg undoes them."""
     last_day = stream.pick(INVALID_DAYS) if stream.chance(PPM // 40) else day  # Nodes must refuse the whole call.
     closing = [make_leg(LegKind.CLOSE_PERIOD, last_day=last_day)]

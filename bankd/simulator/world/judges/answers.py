@@ -22,21 +22,22 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import AccountCreated, Outcome, TransactionsDone, TransfersDone
+from bankd.core.ledger.commands import AccountCreated, TransactionsDone, TransfersDone
 from bankd.core.ledger.queries import SumsFound, TransfersPage
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.effects import ReadDone, Reply, Result
 from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.errors import Code, Refusal
+from bankd.simulator.reference.bank import is_same_outcome
+from bankd.simulator.reference.reads import BankAt
+from bankd.simulator.reference.validity import broken_rule
 from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.judges.consensus.commits import Commits
 from bankd.simulator.world.judges.consensus.elections import Elections
 from bankd.simulator.world.judges.read_times import ReadTimes
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
-from bankd.simulator.world.judges.state.reads import BankAt
 from bankd.simulator.world.judges.state.states import States
-from bankd.simulator.world.judges.state.validity import broken_rule
 from bankd.simulator.world.judges.waiting_calls import WaitingCall, WaitingCalls
 from bankd.simulator.world.plans.plan import Plan, Request, Submit
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport
@@ -139,7 +140,7 @@ class Answers:
         if index > node.applied_index or not self._cluster.chain.has(index, waiting.term):
             return "S1", f"answers a write whose entry {index}@{waiting.term} is not applied: {result}"
         expected = self._bank.outcomes[index][waiting.place]
-        if not _is_same(result, expected):
+        if not is_same_outcome(result, expected):
             return "M3", f"answers command {waiting.place} of entry {index} with {result}, and it is {expected}"
         return None
 
@@ -200,18 +201,3 @@ class Answers:
         if report.index > node.applied_index or report.digest != self._states.digests[report.index]:
             return "S3", f"reports a digest for {report.index} that the state never had"
         return None
-
-
-def _is_same(found: Result, expected: Outcome) -> bool:
-    """Whether an answer is the expected outcome. It may also have currencies that later commands added."""
-    if isinstance(found, TransfersDone | TransactionsDone) and isinstance(expected, type(found)):
-        return set(found.currencies) >= set(expected.currencies) and _decided(found) == _decided(expected)
-    return found == expected
-
-
-def _decided(done: TransfersDone | TransactionsDone) -> object:
-    """Return an outcome without its currencies. No rule says in which order a conflict names its fields."""
-    if isinstance(done, TransactionsDone):
-        return [attrs.evolve(one, differs=tuple(sorted(one.differs))) for one in done.outcomes]
-    details = {row: attrs.evolve(one, differs=tuple(sorted(one.differs))) for row, one in done.details.items()}
-    return done.index, done.time_ns, done.outcomes, details

@@ -36,13 +36,13 @@ class Expiries:
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """A leader wrote these entries. `Times` has not seen them yet."""
-        if not entries or not self._bank.open_holds:
+        if not entries or not self._bank.books.holds:
             return
         allowed_ns = self._times.latest_allowed_ns(node, entries[0])
         if allowed_ns is None:
             return
         time_ns = decode_batch(entries[0].body).time_ns
-        for hold_id, hold in self._bank.open_holds.items():
+        for hold_id, hold in self._bank.books.holds.items():
             if hold.is_due(time_ns) and not hold.is_due(allowed_ns):
                 early = f"{((hold.expires_ns or 0) - allowed_ns) / S:.3f} s earlier than the majority's clocks allow"
                 raise node.violation("K40", f"makes {hold_id} due with entry {entries[0].index}, {early}")
@@ -55,7 +55,7 @@ class Expiries:
             return
         leader = max(leaders, key=lambda node: node.leads)
         time_ns = max(self._bank.time_ns, self._times.earliest_allowed_ns(leader) - self._wall_limit_ns)
-        for hold_id, hold in self._bank.open_holds.items():
+        for hold_id, hold in self._bank.books.holds.items():
             if hold.is_due(time_ns):
                 timeouts = f"{ELECTION_TIMEOUTS_MAX} election timeouts"
                 raise leader.violation("K40", f"makes no entry, although {hold_id} has been due for {timeouts}")

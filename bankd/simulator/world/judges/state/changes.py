@@ -9,10 +9,10 @@ from typing import Final
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import Change, ChangePosition, ChangesPage, ListChanges, ListTransfers
+from bankd.simulator.reference.reads import comparable, first_difference, kinds_to_ask, listed
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.judges.state.invariants import check_invariants
-from bankd.simulator.world.judges.state.reads import comparable, first_difference, kinds_to_ask, listed
 from bankd.types import LegKind, LogIndex
 
 PAGE_CHANGES: Final = 50

@@ -7,16 +7,18 @@ Limits: a row does not say which accounts its caller manages, so a forced leg ma
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.velocity import Limit, unpack_limits
+from bankd.simulator.reference.limits import key_of, period_end_ns
+from bankd.simulator.reference.rules import Leg
 from bankd.simulator.world.judges.records import NodeRecord
-from bankd.simulator.world.judges.state.books import expiry_of
-from bankd.simulator.world.judges.state.limits import key_of, period_end_ns
 from bankd.types import NO_CEILING, LegKind, Reason
+
+LIFETIME_FIELDS: Final = {"expires_in_ms", "never_expires"}
 
 Broken = Iterator[tuple[str, str]]  # the invariant, and how it is broken
 
@@ -123,7 +125,8 @@ class _Follower:
         if hold is None or not hold.held or (hold.row.source, hold.row.target) != (row.source, row.target):
             yield "M9", f"{named} changes {hold_id}, which is no open hold of its accounts"
             return
-        expires_ns = expiry_of(hold.row.optional, hold.row.time_ns)
+        lifetime = {name: hold.row.optional[name] for name in hold.row.optional.keys() & LIFETIME_FIELDS}
+        expires_ns = Leg(LegKind.HOLD, **lifetime).expiry_ns(hold.row.time_ns)
         if (expires_ns is not None and expires_ns <= row.time_ns) != (row.kind is LegKind.EXPIRE):
             yield "M9", f"{named} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
         if row.optional["held"] < 0 or row.amount + released + row.optional["held"] != hold.held:

@@ -14,10 +14,10 @@ import attrs
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ClosingsFound, ListClosedPeriods, ListTransfers, TransfersPage
-from bankd.simulator.world.clocks import day_over_ns
+from bankd.simulator.reference.limits import day_over_ns
+from bankd.simulator.reference.reads import comparable, first_difference, kinds_to_ask, listed
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
-from bankd.simulator.world.judges.state.reads import comparable, first_difference, kinds_to_ask, listed
 from bankd.types import TransferStatus
 
 PAGE_TRANSFERS: Final = 7  # so that most statements have several pages

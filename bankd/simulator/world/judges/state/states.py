@@ -26,11 +26,11 @@ from bankd.core.ledger.queries import (
     Query,
 )
 from bankd.core.replica.core import Replica
+from bankd.simulator.reference.reads import BankAt, first_difference, sums_of
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.changes import check_changes
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
-from bankd.simulator.world.judges.state.reads import BankAt, first_difference, sums_of
 from bankd.simulator.world.judges.state.statements import check_closed_statements, check_statements
 from bankd.types import OPENING_ACCOUNT, HoldState, LegKind, LogIndex
 

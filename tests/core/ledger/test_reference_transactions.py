@@ -1,5 +1,5 @@
-"""The real ledger agrees with the naive bank on transactions, currencies, account settings, holds, closed periods,
-and on all reads.
+"""The real ledger agrees with the reference bank on transactions, currencies, account settings, holds, closed
+periods, and on all reads.
 
 K23 to K36, K38 to K46, M1 to M10.
 """
@@ -11,12 +11,11 @@ import pytest
 from bankd.types import HoldState, Reason
 from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
-from tests.core.ledger.naive_words import words
 from tests.snapshot.test_history import StoredFiles
 
-ANSWERS = [words(reason, None) for reason in Reason if reason is not Reason.OTHER_LEG_REFUSED]
-OF_HOLDS = [answer for answer in ANSWERS if "hold" in answer or "velocity" in answer]
-OF_PERIODS = [answer for answer in ANSWERS if "period" in answer]
+ANSWERS = [reason for reason in Reason if reason is not Reason.OTHER_LEG_REFUSED]
+OF_HOLDS = [answer for answer in ANSWERS if "HOLD" in answer.name or "VELOCITY" in answer.name]
+OF_PERIODS = [answer for answer in ANSWERS if "PERIOD" in answer.name]
 OTHERS = [answer for answer in ANSWERS if answer not in OF_HOLDS + OF_PERIODS]
 
 
@@ -29,10 +28,10 @@ def seen_in(seeds, **features):
     return sum((compare(seed, None, **features) for seed in seeds), Counter())
 
 
-def test_every_answer_and_read_agrees_with_the_naive_bank_and_every_reason_occurs():
+def test_every_answer_and_read_agrees_with_the_reference_bank_and_every_reason_occurs():
     seen = seen_in(range(4), has_holds=False)
     assert [answer for answer in OTHERS if not (seen[answer, False] and seen[answer, True])] == []
-    assert min(seen["conflict", False], seen["malformed"], seen["sum of an earlier index"]) > 10
+    assert min(seen[None, False], seen["malformed"], seen["sum of an earlier index"]) > 10
 
 
 def test_they_agree_on_holds_and_velocity_limits_and_every_state_of_a_hold_occurs():

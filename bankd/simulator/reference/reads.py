@@ -1,7 +1,7 @@
-"""R1, K35, K36, K41: what a node must answer to a read, by the judges' bank at the index that the node names.
+"""R1, K35, K36, K41: what a node must answer to a read, by the reference bank at the index that the node names.
 
 Limits: a list is judged only on its first page, and only if it has no condition on account, time, status or text.
-`statements` and `changes` page through the rest.
+The judges `statements` and `changes` page through the rest, and so do the ledger's tests.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,7 +11,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, TransferRecord
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -40,9 +40,9 @@ from bankd.core.ledger.queries import (
     TransferFound,
     TransfersPage,
 )
-from bankd.simulator.world.judges.state.bank import Bank, Row
-from bankd.simulator.world.judges.state.books import Currencies, expiry_of
-from bankd.types import AccountId, AccountState, Currency, HoldState, LegKind, LogIndex, Reason, TxId
+from bankd.simulator.reference.bank import ReferenceBank, ReferenceRow, for_rules
+from bankd.simulator.reference.rules import Currencies
+from bankd.types import AccountId, Currency, HoldState, LegKind, LogIndex, Reason, TimeNs, TxId
 
 # The state of a hold that holds nothing, by the kind of its last row.
 ENDED_BY: Final = {
@@ -54,13 +54,13 @@ ENDED_BY: Final = {
 
 
 class BankAt:
-    """The judges' bank as it was after one log index, read when the node's checked clock shows `clock_ns`."""
+    """The bank as it was after one log index, read when the node's checked clock shows `clock_ns`."""
 
-    def __init__(self, bank: Bank, index: LogIndex, clock_ns: int = 0) -> None:
+    def __init__(self, bank: ReferenceBank, index: LogIndex, clock_ns: int = 0) -> None:
         self._bank = bank
         self._index = index
         self._currencies = bank.currencies.at(index) or Currencies()
-        self._time_ns = max(bank.times.at(index) or 0, clock_ns)
+        self._time_ns = max(self._time_of(index), clock_ns)
 
     def mistake(self, query: Query, found: Answer) -> str | None:
         """Say how an answer differs from the right one. Return None if it does not."""
@@ -68,8 +68,9 @@ class BankAt:
             case ListTransfers(), TransfersPage(records=records):
                 rows = listed(self.rows(), query)[:: -1 if query.newest_first else 1]
                 # A page may be short, as long as it leads to another one.
-                records = tuple(map(self._with_currency_of_then, records))
-                return first_difference(comparable(records), rows if found.next is None else rows[: len(records)])
+                return first_difference(
+                    map(self.as_listed, records), rows if found.next is None else rows[: len(records)]
+                )
             case ListHolds(account=name), _ if name is not None and self.account(name) is None:
                 return first_difference([found], [NotFound()])
             case ListHolds(), _:
@@ -109,7 +110,8 @@ class BankAt:
             case ListCurrencies():
                 return CurrenciesFound(tuple(map(self._currencies.shown, ("", *self._currencies.exponents))))
             case ListClosedPeriods():
-                return ClosingsFound(tuple(one for one in self._bank.closings if one.index <= self._index))
+                closings = [Closing(day, index, self._time_of(index)) for day, index in self._bank.books.closings]
+                return ClosingsFound(tuple(one for one in closings if one.index <= self._index))
             case ListAccounts(limit=limit):
                 accounts = self.accounts(query)
                 return AccountsPage(tuple(accounts[:limit]), more=len(accounts) > limit)
@@ -117,6 +119,9 @@ class BankAt:
                 return SumsFound(sums_of(self.accounts(query)), self._index)
             case _:
                 raise AssertionError(f"no client asks {query}")
+
+    def _time_of(self, index: LogIndex) -> TimeNs:
+        return self._bank.times.at(index) or TimeNs(0)
 
     # Accounts
 
@@ -126,7 +131,7 @@ class BankAt:
             return None
         shown: dict[str, Any] = account._asdict() | {
             "currency": self._currencies.shown(account.currency),
-            "state": AccountState(account.state),
+            "created_ns": self._time_of(account.created_index),
             "labels": pack_labels(account.labels),
             "velocity": tuple(counter.at(self._time_ns).use for counter in account.velocity),
         }
@@ -161,7 +166,7 @@ class BankAt:
         """Return a hold as its rows describe it."""
         rows = [self._shown(row) for row in self._bank.hold_rows[hold_id] if row.record.index <= self._index]
         own, last = rows[0], rows[-1]
-        held, expires_ns = last.optional.get("held", 0), expiry_of(own.optional, own.time_ns)
+        held, expires_ns = last.optional.get("held", 0), for_rules(self._bank.rows[hold_id].sent).expiry_ns(own.time_ns)
         if held:
             state = HoldState.DUE if expires_ns is not None and expires_ns <= self._time_ns else HoldState.OPEN
         else:
@@ -189,9 +194,12 @@ class BankAt:
         """Return all rows, as lists show them."""
         return list(map(self._shown, takewhile(lambda row: row.record.index <= self._index, self._bank.history)))
 
-    def _with_currency_of_then(self, record: TransferRecord) -> TransferRecord:
-        """A refused row may name a currency that was added while its page was read from history files."""
-        code = record.currency.code
+    def as_listed(self, record: TransferRecord) -> TransferRecord:
+        """Return a row of a ledger's list so that it can be compared with `rows`.
+
+        A refused row may name a currency that was added while its page was read from history files.
+        """
+        record, code = _comparable(record), record.currency.code
         if record.reason is Reason.OK or record.kind is LegKind.CURRENCY or not code or record.currency.is_default:
             return record
         return record if self._currencies.has(code) else attrs.evolve(record, currency=self._currencies.shown(code))
@@ -199,7 +207,7 @@ class BankAt:
     def _has(self, tx_id: TxId) -> bool:
         return tx_id in self._bank.rows and self._bank.rows[tx_id].record.index <= self._index
 
-    def _shown(self, row: Row) -> TransferRecord:
+    def _shown(self, row: ReferenceRow) -> TransferRecord:
         currency, values = self._currencies.shown(row.currency), row.record.optional
         if values.get("kind") == LegKind.CURRENCY:  # It shows the currency that it was to add.
             currency = Currency(row.currency, values["exponent"], values.get("is_default", False))

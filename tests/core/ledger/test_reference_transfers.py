@@ -1,4 +1,4 @@
-"""The real ledger agrees with a bank that anyone can check by eye.
+"""The real ledger agrees with the reference bank on plain transfers and openings, also on malformed ones.
 
 M1 to M3, K1 to K10, K14, faults C01, C03, C06 and C08.
 """
@@ -7,10 +7,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
-from tests.core.ledger.bank import WORDS, Bank, batch, create, said
-from tests.core.ledger.naive_bank import NaiveBank
-from tests.core.ledger.naive_input import INT64_MAX, INT64_MIN
+from bankd.core.ledger.queries import GetTransfer
+from bankd.simulator.reference.bank import ReferenceBank, is_same_outcome
+from bankd.simulator.reference.reads import BankAt
+from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN
+from tests.core.ledger.bank import Bank, batch, create, said, stamp
 
 ACCOUNTS = ["a", "b", "c", "ä", "@opening", "@fees", "", "x\x00", "é" * 65]
 TX_IDS = ["t1", "t2", "t3", "t4", "t5", "t6", "ü", "", "t\n1", "\x9f", "t" * 129]
@@ -38,62 +39,37 @@ entries = st.lists(st.lists(commands, max_size=4), max_size=12)
 OPENED = [create("a", 100), create("b", 100)]
 
 
-def leg_of(source, target, amount, optional):
-    return {"kind": "transfer", "source": source, "target": target, "amount": amount, **optional}
-
-
-def naive_answers(naive, command):
-    match command:
-        case CreateAccount(account, initial, request_id):
-            return [naive.create(account, initial, request_id)]
-        case SubmitTransfers():
-            rows = map(command.row, range(len(command)))
-            return [naive.transfer(tx_id, leg_of(*fields)).answer for tx_id, *fields in rows]
-        case _:
-            return ["malformed"]
+def apply_to_both(real, reference, entry):
+    outcomes = real.apply(*entry)
+    reference.begin_entry(real.ledger.applied_index, stamp(real.ledger.applied_index))
+    for command, outcome in zip(entry, outcomes, strict=True):
+        assert is_same_outcome(outcome, reference.decide(command)), outcome
 
 
 @pytest.mark.long
 @settings(deadline=None, max_examples=400)
 @given(entries)
-def test_every_answer_and_balance_agrees_with_the_naive_bank(drawn):
-    real, naive = Bank(), NaiveBank()
+def test_every_answer_and_balance_agrees_with_the_reference_bank(drawn):
+    real, reference = Bank(), ReferenceBank()
     for entry in [OPENED, *drawn]:
-        outcomes = real.apply(*entry)
-        assert [said(outcome) for outcome in outcomes] == [naive_answers(naive, command) for command in entry]
-        assert real.balances(ACCOUNTS) == naive.balances
-        assert_invariants(real, naive)
-
-
-def assert_invariants(real, naive):
-    balances = real.balances(ACCOUNTS)
-    assert real.ledger.imbalance() == 0 == sum(balances.values())  # M1
-    assert all(balance >= 0 for account, balance in balances.items() if account != "@opening")  # M2
-    assert all(INT64_MIN <= balance <= INT64_MAX for balance in balances.values())  # K9
-    assert real.ledger.transfer_count == len(naive.rows)  # M3: one id, one record
-    assert real.ledger.account_count == len(naive.balances) - 1
+        apply_to_both(real, reference, entry)
+        balances = real.balances(ACCOUNTS)
+        assert balances == {name: account.balance for name, account in reference.books.accounts.items()}
+        assert real.ledger.imbalance() == 0 == sum(balances.values())  # M1
+        assert all(balance >= 0 for account, balance in balances.items() if account != "@opening")  # M2
+        assert all(INT64_MIN <= balance <= INT64_MAX for balance in balances.values())  # K9
+        assert real.ledger.transfer_count == len(reference.rows)  # M3: one id, one record
+        assert real.ledger.account_count == len(balances) - 1
 
 
 @settings(deadline=None, max_examples=100)
 @given(entries)
 def test_a_recorded_transfer_is_read_back_as_it_was_first_answered(drawn):
-    real, naive = Bank(), NaiveBank()
+    real, reference = Bank(), ReferenceBank()
     for entry in [OPENED, *drawn]:
-        real.apply(*entry)
-        naive.index += 1
-        for command in entry:
-            naive_answers(naive, command)
-    for tx_id, row in naive.rows.items():
-        record = real.status(tx_id)
-        assert leg_of(record.source, record.target, record.amount, record.optional) == row.sent
-        returned = naive.reversals(tx_id)
-        assert (record.reversed, record.reversals) == (sum(returned.values()), tuple(returned))
-        assert said_of(record.status, record.available) == row.answer
-        assert (record.index, record.time_ns) == (row.index, 1_000 * row.index)
-
-
-def said_of(status, available):
-    return WORDS[status] + ("" if available is None else f": {available}")
+        apply_to_both(real, reference, entry)
+    for query in map(GetTransfer, reference.rows):
+        assert BankAt(reference, reference.index).mistake(query, real.ledger.read(query)) is None
 
 
 @settings(deadline=None, max_examples=150)

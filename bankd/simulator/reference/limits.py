@@ -1,0 +1,82 @@
+"""What the velocity limits of an account have counted (K43, K44), and when periods and days end.
+
+The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. A history may have invalid limits
+and days in calls that got no answer, so the calendar accepts these, too.
+"""
+
+from collections.abc import Iterable
+from datetime import date, timedelta
+from typing import Final, NamedTuple
+
+from bankd.core.velocity import Limit, LimitUse
+from bankd.types import BALANCE_MAX, TIME_NS_MAX
+
+MINUTE_NS: Final = 60 * 10**9
+DAY_NS: Final = 24 * 60 * MINUTE_NS
+FIRST_DAY: Final = date(1970, 1, 1)
+
+Tally = tuple[str, str, str, int]  # names one counter in one period, so that a hold gives back only where it counted
+
+
+def period_end_ns(limit: Limit, time_ns: int) -> int:
+    """Return the first midnight after this time at which a new period of the limit begins."""
+    offset_ns = limit.utc_offset_minutes * MINUTE_NS
+    end = FIRST_DAY + timedelta(days=min(max(time_ns + offset_ns, -DAY_NS), TIME_NS_MAX) // DAY_NS + 1)
+    while (limit.period == "week" and end.isoweekday() != 1) or (limit.period == "month" and end.day != 1):
+        end += timedelta(days=1)
+    return (end - FIRST_DAY).days * DAY_NS - offset_ns
+
+
+def day_over_ns(day: str) -> int:
+    """Return when a day such as 2026-11-30 has ended everywhere, which is last at UTC-12 (K45)."""
+    try:
+        return ((date.fromisoformat(day) - FIRST_DAY).days + 1) * DAY_NS + 12 * 60 * MINUTE_NS
+    except ValueError:
+        return TIME_NS_MAX
+
+
+class Counter(NamedTuple):
+    """A limit, and what it has counted in the period that ends at `ends_ns`. The leg with the id `since` has set it."""
+
+    limit: Limit
+    since: str
+    ends_ns: int
+    amount: int = 0
+    payments: int = 0
+
+    def at(self, time_ns: int) -> "Counter":
+        """Return the counter of the period that has this time."""
+        return self if time_ns < self.ends_ns else Counter(self.limit, self.since, period_end_ns(self.limit, time_ns))
+
+    @property
+    def tally(self) -> Tally:
+        return self.limit.direction, self.limit.period, self.since, self.ends_ns
+
+    @property
+    def use(self) -> LimitUse:
+        return LimitUse(self.limit, self.amount, self.payments, self.ends_ns)
+
+    @property
+    def room(self) -> int:
+        """The largest amount that the limit allows for one more payment."""
+        if self.limit.count is not None and self.payments >= self.limit.count:
+            return 0
+        return BALANCE_MAX if self.limit.amount is None else max(self.limit.amount - self.amount, 0)
+
+    def counting(self, amount: int) -> "Counter":
+        return self._replace(amount=self.amount + amount, payments=self.payments + 1)
+
+    def giving_back(self, amount: int, payments: int) -> "Counter":
+        return self._replace(amount=self.amount - amount, payments=self.payments - payments)
+
+
+def with_limits(counters: Iterable[Counter], limits: Iterable[Limit], leg_id: str, time_ns: int) -> tuple[Counter, ...]:
+    """Return the counters of an account after this leg has set its limits."""
+    before = {key_of(counter.limit): counter for counter in counters}
+    fresh = [Counter(limit, leg_id, period_end_ns(limit, time_ns)) for limit in limits]
+    return tuple(before.get(key_of(new.limit), new)._replace(limit=new.limit) for new in fresh)
+
+
+def key_of(limit: Limit) -> tuple[str, str, int]:
+    """Return what must stay the same for a limit to keep what it has counted."""
+    return limit.direction, limit.period, limit.utc_offset_minutes

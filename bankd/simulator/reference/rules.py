@@ -1,0 +1,475 @@
+"""The rules of the bank: what each leg does to accounts, holds, currencies and periods, and why it is refused.
+
+A transaction is a list of legs that take effect together or not at all. A transfer is a transaction with one leg.
+Each rule is one condition here, and the first one that fails gives the reason. K26 and similar ids name the rules in
+docs/guarantees.md.
+
+A leg tests all its rules before it changes anything. All values in the books are immutable, so a copy of their dicts
+is enough to undo a transaction. A currency is its code, and the default currency is "" even after it has got a code.
+"""
+
+from collections.abc import Collection, Mapping, MutableMapping
+from copy import copy
+from typing import Any, Final, NamedTuple
+
+import attrs
+
+from bankd.core.velocity import Limit, LimitUse
+from bankd.simulator.reference.limits import Counter, Tally, day_over_ns, with_limits
+from bankd.types import OPENING_ACCOUNT, AccountId, AccountState, Currency, LegKind, LogIndex, Reason
+
+# Every figure fits into 64 bits (K9). The two ends of that range also mean "no floor" and "no ceiling".
+INT64_MIN: Final = -(2**63)
+INT64_MAX: Final = 2**63 - 1
+
+REVERSALS_MAX: Final = 100  # K20
+CURRENCIES_MAX: Final = 1_000  # K27
+DEFAULT_EXPONENT: Final = 2  # K27
+HOLD_PARTS_MAX: Final = 100  # K39
+LIFETIME_DEFAULT_MS: Final = 7 * 86_400_000  # K40
+EXPIRIES_MAX: Final = 1_000  # K40: in one log entry
+HOLDS_MAX: Final = 1_000_000  # K42
+HOLDS_RESERVED: Final = 100_000  # K42: the last places are for callers with few holds
+CALLER_HOLDS_FEW: Final = 1_000  # K42
+
+NO_DEBITS: Final = frozenset({AccountState.NO_DEBITS, AccountState.FROZEN, AccountState.CLOSED})
+NO_CREDITS: Final = frozenset({AccountState.NO_CREDITS, AccountState.FROZEN, AccountState.CLOSED})
+
+
+def _in_order(limits: tuple[Limit, ...] | None) -> tuple[Limit, ...] | None:
+    """Limits are tested in this order (K43), and a retry may have them in any other."""
+    return None if limits is None else tuple(sorted(limits, key=lambda limit: (limit.direction, limit.period)))
+
+
+@attrs.frozen
+class Leg:
+    """The fields of proto/ledger.proto that decide what a leg does. A leg with one account has it in `source`."""
+
+    kind: LegKind
+    source: AccountId = AccountId("")
+    target: AccountId = AccountId("")
+    amount: int = 0
+    currency: str = ""
+    reverses: str = ""
+    up_to: bool = False
+    sweep: bool = False
+    force: bool = False
+    floor: int | None = None
+    ceiling: int | None = None
+    state: AccountState | None = None
+    account_labels: Mapping[str, str] = attrs.field(factory=dict, hash=False)
+    exist_ok: bool = False
+    balance_min: int | None = None
+    balance_max: int | None = None
+    available_min: int | None = None
+    available_max: int | None = None
+    exponent: int | None = None
+    is_default: bool = False
+    hold: str = ""
+    rest: bool = False
+    keep_open: bool = False
+    expires_in_ms: int | None = None
+    never_expires: bool = False
+    velocity: tuple[Limit, ...] | None = attrs.field(default=None, converter=_in_order)
+    value_date: str = ""
+    last_day: str = ""
+
+    @property
+    def ends_hold(self) -> bool:
+        """Whether it ends its hold if it takes effect, whatever the hold still has (K39)."""
+        return self.rest or (self.kind is LegKind.CAPTURE and not self.keep_open)
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The bounds and the state that an `open` or an `update` names."""
+        named = {"floor": self.floor, "ceiling": self.ceiling, "state": self.state}
+        return {name: value for name, value in named.items() if value is not None}
+
+    def expiry_ns(self, placed_ns: int) -> int | None:
+        """Return when a hold is due that is placed at this time, or None if it never is (K40)."""
+        lifetime_ms = LIFETIME_DEFAULT_MS if self.expires_in_ms is None else self.expires_in_ms
+        return None if self.never_expires else placed_ns + lifetime_ms * 10**6
+
+
+class Place(NamedTuple):
+    """Where in the log a leg runs, and who sent it. `force` does not skip the rules of the `unforced` accounts."""
+
+    log_index: LogIndex = LogIndex(0)
+    time_ns: int = 0
+    caller: str = ""
+    unforced: Collection[AccountId] = ()
+
+
+class Account(NamedTuple):
+    balance: int = 0
+    currency: str = ""
+    floor: int = 0
+    ceiling: int = INT64_MAX
+    state: AccountState = AccountState.OPEN
+    labels: Mapping[str, str] = {}
+    held: int = 0  # what its open holds have reserved
+    incoming: int = 0  # what open holds have promised to it
+    velocity: tuple[Counter, ...] = ()
+    initial_balance: int = 0
+    created_index: LogIndex = LogIndex(0)
+    updated_index: LogIndex = LogIndex(0)
+
+    @property
+    def available(self) -> int:
+        return min(max(self.balance - self.held - self.floor, 0), INT64_MAX)
+
+    def counters(self, direction: str, time_ns: int) -> list[Counter]:
+        return [counter.at(time_ns) for counter in self.velocity if counter.limit.direction == direction]
+
+
+class ReferenceHold(NamedTuple):
+    source: AccountId
+    target: AccountId
+    held: int
+    expires_ns: int | None
+    caller: str
+    counted_by: tuple[Tally, ...]
+    parts: int = 0  # the captures and releases that have left it open
+    has_captured: bool = False
+
+    def is_due(self, time_ns: int) -> bool:
+        return self.expires_ns is not None and self.expires_ns <= time_ns
+
+
+class Reversible(NamedTuple):
+    """A transfer or a capture that moved money, and is no reversal itself."""
+
+    source: AccountId
+    target: AccountId
+    left: int
+    reversals: int = 0
+
+
+class Currencies(NamedTuple):
+    default_code: str = ""
+    exponents: Mapping[str, int] = {}  # of all others, in the order in which they were added
+
+    def meant_by(self, code: str) -> str:
+        return "" if code == self.default_code else code
+
+    def has(self, code: str) -> bool:
+        return not self.meant_by(code) or code in self.exponents
+
+    def shown(self, code: str) -> Currency:
+        """Return a currency as answers have it. A code that the bank does not have gets the default exponent."""
+        if not self.meant_by(code):
+            return Currency(self.default_code, DEFAULT_EXPONENT, is_default=True)
+        return Currency(code, self.exponents.get(code, DEFAULT_EXPONENT))
+
+
+class Effect(NamedTuple):
+    amount: int = 0  # what the leg has moved, reserved or released
+    held: int = 0  # what its hold still holds
+    released: int = 0
+
+
+@attrs.define(eq=False)
+class Refusal(Exception):
+    reason: Reason
+    available: int | None = None  # the figure that explains the reason, such as what could have been paid
+    missing: tuple[AccountId, ...] = ()
+    exceeded: LimitUse | None = None
+    leg: int = 0  # the number of the refused leg, from 1 on
+
+
+@attrs.define(slots=False)
+class Books:
+    """The state of the bank. Holds and reversible payments are filed by the ids of their legs."""
+
+    accounts: MutableMapping[AccountId, Account] = attrs.field(factory=lambda: {OPENING_ACCOUNT: Account()})
+    holds: MutableMapping[str, ReferenceHold] = attrs.field(factory=dict)
+    reversible: MutableMapping[str, Reversible] = attrs.field(factory=dict)
+    currencies: Currencies = attrs.field(factory=Currencies)
+    closings: tuple[tuple[str, LogIndex], ...] = ()  # the last day and the index of each leg that closed further days
+
+    def copy(self) -> "Books":
+        return Books(copy(self.accounts), copy(self.holds), copy(self.reversible), self.currencies, self.closings)
+
+    def transact(self, legs: Mapping[str, Leg], place: Place) -> list[Effect]:
+        """Run these legs, which come by their ids. If one is refused, undo the others and raise its Refusal (K24)."""
+        before = self.copy() if len(legs) > 1 else self
+        effects: list[Effect] = []
+        try:
+            for leg_id, leg in legs.items():
+                if self._is_closed(leg.value_date):
+                    self.copy()._run(leg_id, leg, place)  # Every other reason comes first (K46).
+                    raise Refusal(Reason.PERIOD_CLOSED)
+                effects.append(self._run(leg_id, leg, place))
+        except Refusal as refusal:
+            vars(self).update(vars(before))
+            refusal.leg = len(effects) + 1
+            raise
+        return effects
+
+    def _run(self, leg_id: str, leg: Leg, place: Place) -> Effect:
+        match leg.kind:
+            case LegKind.TRANSFER:
+                return self._transfer(leg_id, leg, place)
+            case LegKind.HOLD:
+                return self._hold(leg_id, leg, place)
+            case LegKind.CAPTURE | LegKind.RELEASE:
+                return self._settle(leg_id, leg, place)
+            case LegKind.OPEN:
+                self._open(leg_id, leg, place)
+            case LegKind.UPDATE:
+                [account] = self._existing(leg.source)
+                self._configure(leg_id, leg, account._replace(updated_index=place.log_index), place)
+            case LegKind.CHECK:
+                self._check(leg)
+            case LegKind.CURRENCY:
+                self._add_currency(Currency(leg.currency, leg.exponent or 0, leg.is_default))
+            case LegKind.CLOSE_PERIOD:
+                self._close_period(leg.last_day, place)
+        return Effect()
+
+    def _existing(self, *names: AccountId) -> list[Account]:
+        accounts = [account for name in names if (account := self.accounts.get(name))]
+        if len(accounts) < len(names):
+            raise Refusal(Reason.INVALID_ACCOUNT, missing=tuple(name for name in names if name not in self.accounts))
+        return accounts
+
+    # Transfers (K20, K26 to K30)
+
+    def _transfer(self, leg_id: str, leg: Leg, place: Place) -> Effect:
+        source, target = self._parties(leg, place)
+        if leg.reverses and leg.amount > (left := self._left_to_reverse(leg)):
+            raise Refusal(Reason.INVALID_REVERSAL, left)
+        if amount := self._admit(leg, source, target, place.time_ns):
+            self._count(leg, source, target, amount, place.time_ns)
+            self._move(leg_id, leg, amount)
+        return Effect(amount)
+
+    def _parties(self, leg: Leg, place: Place) -> tuple[Account, Account]:
+        """Test what every leg with two accounts needs. Return both, without the settings that this leg skips."""
+        source, target = self._existing(leg.source, leg.target)
+        if AccountState.CLOSED in (source.state, target.state):
+            raise Refusal(Reason.ACCOUNT_CLOSED)
+        if not source.currency == target.currency == self.currencies.meant_by(leg.currency):
+            raise Refusal(Reason.CURRENCY_MISMATCH)
+        return _as_seen_by(leg, source, leg.source, place), _as_seen_by(leg, target, leg.target, place)
+
+    def _left_to_reverse(self, leg: Leg) -> int:
+        first = self.reversible.get(leg.reverses)
+        if first is None or (first.source, first.target) != (leg.target, leg.source):
+            return 0
+        return first.left if first.reversals < REVERSALS_MAX else 0
+
+    def _admit(self, leg: Leg, source: Account, target: Account, time_ns: int) -> int:
+        """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers."""
+        _check_states(source, target)
+        amount, outgoing = leg.amount, source.counters("out", time_ns)
+        if leg.up_to:
+            amount = min(amount, source.available, *(counter.room for counter in outgoing))
+        if leg.sweep:
+            amount = min(amount, source.balance - source.held)
+        if amount <= 0:
+            return 0
+        _check_bounds(source, target, amount)
+        if leg.kind is LegKind.HOLD and max(source.held, target.incoming) + amount > INT64_MAX:
+            raise Refusal(Reason.LIMIT_EXCEEDED)
+        for counter in (*outgoing, *target.counters("in", time_ns)):
+            if amount > counter.room:
+                raise Refusal(Reason.VELOCITY_EXCEEDED, exceeded=counter.use)
+            if counter.amount + amount > INT64_MAX:
+                raise Refusal(Reason.LIMIT_EXCEEDED)
+        return amount
+
+    def _count(self, leg: Leg, source: Account, target: Account, amount: int, time_ns: int) -> tuple[Tally, ...]:
+        """Let the velocity limits of the parties count a transfer or a hold, and return those that do (K43)."""
+        tallies: list[Tally] = []
+        for name, party, direction in (leg.source, source, "out"), (leg.target, target, "in"):
+            if party.velocity:
+                counters = [
+                    one.at(time_ns).counting(amount) if one.limit.direction == direction else one
+                    for one in party.velocity
+                ]
+                self.accounts[name] = self.accounts[name]._replace(velocity=tuple(counters))
+                tallies += [one.tally for one in counters if one.limit.direction == direction]
+        return tuple(tallies)
+
+    def _move(self, leg_id: str, leg: Leg, amount: int) -> None:
+        self._add(leg.source, balance=-amount)
+        self._add(leg.target, balance=amount)
+        if leg.reverses and (first := self.reversible.get(leg.reverses)):
+            self.reversible[leg.reverses] = first._replace(left=first.left - amount, reversals=first.reversals + 1)
+        else:
+            self.reversible[leg_id] = Reversible(leg.source, leg.target, amount)
+
+    def _add(self, name: AccountId, *, balance: int = 0, held: int = 0, incoming: int = 0) -> None:
+        account = self.accounts[name]
+        self.accounts[name] = account._replace(
+            balance=account.balance + balance, held=account.held + held, incoming=account.incoming + incoming
+        )
+
+    # Holds (K38 to K42, K44)
+
+    def _hold(self, leg_id: str, leg: Leg, place: Place) -> Effect:
+        source, target = self._parties(leg, place)
+        if not self._has_room_for_hold(place.caller):
+            raise Refusal(Reason.TOO_MANY_HOLDS)
+        if amount := self._admit(leg, source, target, place.time_ns):
+            counted_by = self._count(leg, source, target, amount, place.time_ns)
+            expires_ns = leg.expiry_ns(place.time_ns)
+            self.holds[leg_id] = ReferenceHold(leg.source, leg.target, amount, expires_ns, place.caller, counted_by)
+            self._add(leg.source, held=amount)
+            self._add(leg.target, incoming=amount)
+        return Effect(amount, held=amount)
+
+    def _has_room_for_hold(self, caller: str) -> bool:
+        if not caller or len(self.holds) < HOLDS_MAX - HOLDS_RESERVED:
+            return len(self.holds) < HOLDS_MAX
+        own = sum(hold.caller == caller for hold in self.holds.values())
+        return len(self.holds) < HOLDS_MAX and own < CALLER_HOLDS_FEW
+
+    def _settle(self, leg_id: str, leg: Leg, place: Place) -> Effect:
+        """Capture or release. Bounds and limits were tested when the hold was placed, so none can refuse this."""
+        source, target = self._parties(leg, place)
+        hold = self.holds.get(leg.hold)
+        if hold is None or hold.is_due(place.time_ns) or (hold.source, hold.target) != (leg.source, leg.target):
+            raise Refusal(Reason.HOLD_NOT_OPEN)
+        amount = hold.held if leg.rest else leg.amount
+        if amount > hold.held:
+            raise Refusal(Reason.HOLD_EXCEEDED, hold.held)
+        left = 0 if leg.ends_hold else hold.held - amount
+        if left and hold.parts >= HOLD_PARTS_MAX:
+            raise Refusal(Reason.TOO_MANY_HOLD_PARTS)
+        captured = 0
+        if leg.kind is LegKind.CAPTURE:
+            _check_states(source, target)
+            captured = amount
+            self._move(leg_id, leg, captured)
+        released = hold.held - left - captured
+        self._reduce(leg.hold, captured=captured, released=released)
+        return Effect(amount, held=left, released=released)
+
+    def expire(self, time_ns: int) -> dict[str, ReferenceHold]:
+        """End the holds that an entry of this time ends. Return them as they were, in the order of their new rows."""
+        due = [(hold_id, hold) for hold_id, hold in self.holds.items() if hold.is_due(time_ns)]
+        ended = dict(sorted(due, key=lambda item: item[1].expires_ns or 0)[:EXPIRIES_MAX])
+        for hold_id, hold in ended.items():
+            self._reduce(hold_id, captured=0, released=hold.held)
+        return ended
+
+    def _reduce(self, hold_id: str, *, captured: int, released: int) -> None:
+        hold = self.holds[hold_id]
+        self.unreserve(hold.source, hold, captured=captured, released=released)
+        self.unreserve(hold.target, hold, captured=captured, released=released)
+        if left := hold.held - captured - released:
+            has_captured = hold.has_captured or captured > 0
+            self.holds[hold_id] = hold._replace(held=left, parts=hold.parts + 1, has_captured=has_captured)
+        else:
+            del self.holds[hold_id]
+
+    def unreserve(self, name: AccountId, hold: ReferenceHold, *, captured: int, released: int) -> None:
+        """Take a part of a hold off one of its accounts.
+
+        What is released goes back to the limits that counted it. A hold that pays nothing counts as no payment (K44).
+        """
+        payments = 1 if released == hold.held and not hold.has_captured else 0
+        counters = [
+            one.giving_back(released, payments) if one.tally in hold.counted_by else one
+            for one in self.accounts[name].velocity
+        ]
+        self.accounts[name] = self.accounts[name]._replace(velocity=tuple(counters))
+        if name == hold.source:
+            self._add(name, held=-captured - released)
+        else:
+            self._add(name, incoming=-captured - released)
+
+    # Accounts (K6 to K9, K30 to K32)
+
+    def create(self, name: AccountId, balance: int, place: Place) -> None:
+        """Open an account whose first balance comes from `@opening`, as `CreateAccount` does. Raises Refusal."""
+        if name in self.accounts:
+            raise Refusal(Reason.ACCOUNT_EXISTS)
+        if self.accounts[OPENING_ACCOUNT].balance - balance < INT64_MIN:
+            raise Refusal(Reason.LIMIT_EXCEEDED)
+        self._add(OPENING_ACCOUNT, balance=-balance)
+        self.accounts[name] = Account(balance, initial_balance=balance, created_index=place.log_index)
+
+    def _open(self, leg_id: str, leg: Leg, place: Place) -> None:
+        currency, existing = self.currencies.meant_by(leg.currency), self.accounts.get(leg.source)
+        if existing is not None:
+            if not leg.exist_ok or existing.currency != currency:
+                raise Refusal(Reason.ACCOUNT_EXISTS)
+        elif not self.currencies.has(currency):
+            raise Refusal(Reason.UNKNOWN_CURRENCY)
+        else:
+            self._configure(leg_id, leg, Account(currency=currency, created_index=place.log_index), place)
+
+    def _configure(self, leg_id: str, leg: Leg, account: Account, place: Place) -> None:
+        """Store an account with the settings that a leg names. A label with an empty value is removed."""
+        if leg.state is AccountState.CLOSED and (account.balance or account.held or account.incoming):
+            raise Refusal(Reason.ACCOUNT_NOT_EMPTY)
+        labels = {key: value for key, value in sorted({**account.labels, **leg.account_labels}.items()) if value}
+        if not labels_fit(labels):
+            raise Refusal(Reason.TOO_MANY_LABELS)
+        if leg.velocity is not None:
+            account = account._replace(velocity=with_limits(account.velocity, leg.velocity, leg_id, place.time_ns))
+        self.accounts[leg.source] = account._replace(labels=labels, **leg.settings)
+
+    def _check(self, leg: Leg) -> None:
+        [account] = self._existing(leg.source)
+        for least, found, most in (
+            (leg.balance_min, account.balance, leg.balance_max),
+            (leg.available_min, account.available, leg.available_max),
+        ):
+            if (least is not None and found < least) or (most is not None and found > most):
+                raise Refusal(Reason.CHECK_FAILED, found)
+
+    # Currencies (K27) and periods (K45, K46)
+
+    def _add_currency(self, new: Currency) -> None:
+        default_code, exponents = self.currencies
+        if self.currencies.has(new.code):
+            if self.currencies.shown(new.code) != new:
+                raise Refusal(Reason.CURRENCY_EXISTS)
+        elif new.is_default:
+            if default_code:
+                raise Refusal(Reason.CURRENCY_EXISTS)
+            self.currencies = Currencies(new.code, exponents)
+        elif 1 + len(exponents) >= CURRENCIES_MAX:
+            raise Refusal(Reason.TOO_MANY_CURRENCIES)
+        else:
+            self.currencies = Currencies(default_code, {**exponents, new.code: new.exponent})
+
+    def _close_period(self, last_day: str, place: Place) -> None:
+        if place.time_ns < day_over_ns(last_day):
+            raise Refusal(Reason.PERIOD_NOT_OVER)
+        if not self._is_closed(last_day):
+            self.closings += ((last_day, place.log_index),)
+
+    def _is_closed(self, day: str) -> bool:
+        return day != "" and any(day <= last_day for last_day, _ in self.closings)
+
+
+def _as_seen_by(leg: Leg, account: Account, name: AccountId, place: Place) -> Account:
+    """A forced leg skips bounds, freezes and velocity limits (K29). A reversal skips velocity limits (K44)."""
+    if leg.force and name not in place.unforced:
+        return account._replace(floor=INT64_MIN, ceiling=INT64_MAX, state=AccountState.OPEN, velocity=())
+    return account._replace(velocity=()) if leg.reverses else account
+
+
+def _check_states(source: Account, target: Account) -> None:
+    if source.state in NO_DEBITS or target.state in NO_CREDITS:
+        raise Refusal(Reason.ACCOUNT_FROZEN)
+
+
+def _check_bounds(source: Account, target: Account, amount: int) -> None:
+    """Money that is held counts as gone from its source, and as arrived at its target (K28)."""
+    if source.balance - source.held - amount < source.floor:
+        has_floor = source.floor > INT64_MIN
+        raise Refusal(Reason.INSUFFICIENT_FUNDS, source.available) if has_floor else Refusal(Reason.LIMIT_EXCEEDED)
+    if amount > (room := max(target.ceiling - target.balance - target.incoming, 0)):
+        has_ceiling = target.ceiling < INT64_MAX
+        raise Refusal(Reason.CEILING_EXCEEDED, room) if has_ceiling else Refusal(Reason.LIMIT_EXCEEDED)
+
+
+def labels_fit(labels: Mapping[str, str]) -> bool:
+    """An account or a transaction has at most 16 labels, with 512 bytes in all (K32)."""
+    return len(labels) <= 16 and len("".join([*labels, *labels.values()]).encode(errors="surrogatepass")) <= 512

@@ -1,0 +1,143 @@
+"""The rules that a request alone can break. A node must refuse such a request before the log."""
+
+import re
+import unicodedata
+from collections.abc import Callable, Iterator, Mapping
+from datetime import date
+from functools import lru_cache
+from typing import Any, Final
+
+from bankd.core.labels import unpack_labels
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.velocity import Limit, unpack_limits
+from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN, labels_fit
+from bankd.types import LegKind
+
+Tests = Iterator[tuple[str, object]]  # the id of a rule, and something that is true if the rule is kept
+
+TEXTS: Final = {"memo", "reference", "value_date"}  # Every leg and every transaction may have these.
+SETTINGS: Final = {"floor", "ceiling", "state", "account_labels", "velocity"}
+CHECKS: Final = {"balance_min", "balance_max", "available_min", "available_max"}
+FIELDS: Final = {
+    LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force"},
+    LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
+    LegKind.CAPTURE: {"currency", "hold", "rest", "keep_open", "force"},
+    LegKind.RELEASE: {"currency", "hold", "rest"},
+    LegKind.OPEN: {"currency", "exist_ok", *SETTINGS},
+    LegKind.UPDATE: SETTINGS,
+    LegKind.CHECK: CHECKS,
+    LegKind.CURRENCY: {"currency", "exponent", "is_default"},
+    LegKind.CLOSE_PERIOD: {"last_day"},
+}
+
+
+def broken_rule(transaction: Transaction) -> str | None:
+    """Return the id of a rule that makes this transaction invalid, or None if it is valid."""
+    return next((rule for rule, is_kept in _of_transaction(transaction) if not is_kept), None)
+
+
+def _of_transaction(transaction: Transaction) -> Tests:
+    tx_id, legs = transaction.tx_id, transaction.legs
+    yield "K5", is_id(tx_id)
+    yield "K23", len(legs) == 1 or (2 <= len(legs) <= 1_000 and _is_text(tx_id, 123))
+    yield from _of_values(transaction.values, {"labels"})
+    for leg in legs:
+        yield "K23", leg.kind in FIELDS
+        yield from _of_values(leg.values, FIELDS[leg.kind])
+        yield "K5", not leg.source if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD) else is_customer(leg.source)
+        is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
+        yield from _of_payment(leg) if is_payment else _of_other_leg(leg)
+
+
+def _of_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
+    for name, value in values.items():
+        rule, is_valid = VALUES.get(name, ("K23", bool))
+        yield rule, (name in allowed or name in TEXTS) and is_valid(value)
+
+
+def _of_payment(leg: Leg) -> Tests:
+    named = leg.values.keys()
+    yield "K5", is_customer(leg.target)
+    yield "K2", leg.source != leg.target
+    yield ("K39", leg.amount == 0) if "rest" in named else ("K1", 1 <= leg.amount <= INT64_MAX)
+    yield "K29", named.isdisjoint({"force", "reverses"}) if "up_to" in named else "sweep" not in named
+    if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
+        yield "K39", "hold" in named and not named >= {"rest", "keep_open"}
+    yield "K40", not named >= {"expires_in_ms", "never_expires"}
+
+
+def _of_other_leg(leg: Leg) -> Tests:
+    values = leg.values
+    yield "K23", not leg.target and not leg.amount
+    yield "K28", values.get("floor", INT64_MIN) <= values.get("ceiling", INT64_MAX)
+    match leg.kind:
+        case LegKind.OPEN:
+            yield "K32", all(unpack_labels(values.get("account_labels", "")).values())  # Only an update removes labels.
+        case LegKind.UPDATE | LegKind.CHECK:
+            yield "K31", not FIELDS[leg.kind].isdisjoint(values)
+        case LegKind.CURRENCY:
+            yield "K27", values.keys() >= {"currency", "exponent"}
+            yield "K27", values["exponent"] == 2 or "is_default" not in values
+        case LegKind.CLOSE_PERIOD:
+            yield "K45", "last_day" in values
+
+
+def _are_limits(packed: str) -> bool:
+    try:
+        limits = unpack_limits(packed)
+    except ValueError:
+        return False
+    is_each_once = len({(limit.direction, limit.period) for limit in limits}) == len(limits)
+    return len(limits) <= 4 and is_each_once and all(map(_is_limit, limits))
+
+
+def _is_limit(limit: Limit) -> bool:
+    figures = [figure for figure in (limit.amount, limit.count) if figure is not None]
+    if limit.direction not in ("out", "in") or limit.period not in ("day", "week", "month") or not figures:
+        return False
+    return 0 <= min(figures) <= max(figures) <= INT64_MAX and -720 <= limit.utc_offset_minutes <= 840
+
+
+def _are_labels(packed: str) -> bool:
+    labels = unpack_labels(packed)
+    return labels_fit(labels) and all(key and "=" not in key and _is_text(key + labels[key], 512) for key in labels)
+
+
+def is_customer(account: str) -> bool:
+    return is_id(account) and not account.startswith("@")
+
+
+@lru_cache(maxsize=1_024)
+def is_id(text: str) -> bool:
+    return text != "" and _is_text(text, 128)
+
+
+def _is_text(text: str, bytes_max: int) -> bool:
+    """A text has no control characters, and no surrogates, which UTF-8 cannot encode."""
+    return {"Cc", "Cs"}.isdisjoint(map(unicodedata.category, text)) and len(text.encode()) <= bytes_max
+
+
+def _is_day(text: str) -> bool:
+    try:
+        return date.fromisoformat(text).isoformat() == text
+    except ValueError:
+        return False
+
+
+# The rule for the value of each field that is no flag.
+VALUES: Final[Mapping[str, tuple[str, Callable[[Any], object]]]] = {
+    "memo": ("K19", lambda memo: _is_text(memo, 256)),
+    "reference": ("K19", lambda reference: _is_text(reference, 128)),
+    "reverses": ("K20", is_id),
+    "currency": ("K27", re.compile("[A-Z][A-Z0-9]{1,11}").fullmatch),
+    "exponent": ("K27", lambda exponent: 0 <= exponent <= 9),
+    **dict.fromkeys(("floor", "ceiling", *CHECKS), ("K9", lambda figure: INT64_MIN <= figure <= INT64_MAX)),
+    "state": ("K30", lambda state: state in ("open", "no-debits", "no-credits", "frozen", "closed")),
+    "labels": ("K32", lambda packed: _are_labels(packed) and all(unpack_labels(packed).values())),
+    "account_labels": ("K32", _are_labels),
+    "value_date": ("K33", _is_day),
+    "hold": ("K39", is_id),
+    "expires_in_ms": ("K40", lambda lifetime_ms: 1 <= lifetime_ms <= 3_660 * 86_400_000),
+    "velocity": ("K43", _are_limits),
+    "last_day": ("K45", lambda day: _is_day(day) and day >= "1970-01-01"),
+}
