@@ -56,14 +56,19 @@ def unanswered(step: Step, error: BankError) -> Result:
     rows = tuple(
         Transfer(
             f"{step.tx_id}#{number}" if step.legs > 1 else step.tx_id,
-            *(leg.source, leg.target, leg.amount, TransferStatus.UNKNOWN, 0, 0),
+            leg.source,
+            leg.target,
+            leg.amount,
+            TransferStatus.UNKNOWN,
+            index=0,
+            time_ns=0,
             error=error,
             leg=number if step.legs > 1 else 0,
             legs=step.payments[0].legs,
         )
         for number, leg in enumerate(made.legs, 1)
     )
-    return Transaction(step.tx_id, TransferStatus.UNKNOWN, 0, 0, rows, error)
+    return Transaction(step.tx_id, TransferStatus.UNKNOWN, index=0, time_ns=0, legs=rows, error=error)
 
 
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:

@@ -103,8 +103,8 @@ def pack_use(use: LimitUse) -> str:
 
 
 def unpack_use(packed: str) -> LimitUse:
-    limit, *figures = packed.split(";")
-    return LimitUse(_unpack_limit(limit), *map(int, figures))
+    limit, amount, count, resets_ns = packed.split(";")
+    return LimitUse(_unpack_limit(limit), int(amount), int(count), int(resets_ns))
 
 
 def are_limits(packed: str) -> bool:

@@ -20,7 +20,7 @@ _OK: Final = int(Reason.OK)
 _COLUMNS: Final = ("hold", "held", "released", "asked", "expires_in_ms", "never_expires")
 
 
-class _Row(NamedTuple):
+class _HoldRow(NamedTuple):
     """A row that took effect, and that placed or changed a hold."""
 
     kind: str
@@ -32,7 +32,7 @@ class _Row(NamedTuple):
     values: Values
 
 
-class _Hold(NamedTuple):
+class _HoldFigures(NamedTuple):
     """The figures of an `OpenHold`, as its rows so far give them."""
 
     source: int
@@ -46,7 +46,7 @@ class _Hold(NamedTuple):
     expires_ns: int
 
 
-_FIGURES_OF: Final = attrgetter(*_Hold._fields)
+_FIGURES_OF: Final = attrgetter(*_HoldFigures._fields)
 _PACKED: Final = Struct("<2I7Q")  # as a tuple, a hold would take nearly twice the memory
 
 
@@ -64,7 +64,9 @@ class HoldCheck:
             if kind in KINDS_OF_HOLDS and rows.statuses[at] == _OK:
                 time_ns = entries.times[bisect_right(entries.first_rows, entries.first_rows[0] + at) - 1]
                 values = {name: column[at] for name, column in columns if at in column}
-                row = _Row(kind, rows.ids[at], rows.sources[at], rows.targets[at], rows.amounts[at], time_ns, values)
+                row = _HoldRow(
+                    kind, rows.ids[at], rows.sources[at], rows.targets[at], rows.amounts[at], time_ns, values
+                )
                 if kind == LegKind.HOLD:
                     self._place(row)
                 else:
@@ -78,13 +80,13 @@ class HoldCheck:
                 raise _fault(hold.hold_id, "not to be open, because its rows have ended it or never placed it")
             if (expected := _PACKED.unpack(packed)) != (found := _FIGURES_OF(hold)):
                 at = next(at for at, figure in enumerate(expected) if figure != found[at])
-                difference = f"`{_Hold._fields[at]}` {expected[at]}, not {found[at]}"
+                difference = f"`{_HoldFigures._fields[at]}` {expected[at]}, not {found[at]}"
                 raise _fault(hold.hold_id, f"as its rows leave it, with {difference}")
         if self._open:
             raise _fault(next(iter(self._open)), "to be open, because no row has ended it")
         require(placed == self._placed, f"a count of {self._placed} holds that were placed, not {placed}")
 
-    def _place(self, row: _Row) -> None:
+    def _place(self, row: _HoldRow) -> None:
         values, held = row.values, row.values.get("held", 0)
         if row.amount or not 0 <= held <= values.get("asked", 0) <= BALANCE_MAX:
             raise _fault(row.tx_id, "to move nothing, and to reserve at most what it asked for")
@@ -92,23 +94,33 @@ class HoldCheck:
             raise _fault(row.tx_id, f"to expire within {EXPIRES_IN_MS_MAX} ms, or never")
         if held:  # otherwise it had `up_to`, and found nothing
             expires_ns = expiry_ns(row.time_ns, values)
-            hold = _Hold(row.source, row.target, held, held, 0, 0, self._placed, row.time_ns, expires_ns)
+            hold = _HoldFigures(
+                row.source,
+                row.target,
+                amount=held,
+                held=held,
+                captured=0,
+                parts=0,
+                number=self._placed,
+                created_ns=row.time_ns,
+                expires_ns=expires_ns,
+            )
             self._open[row.tx_id] = _PACKED.pack(*hold)
             self._placed += 1
 
-    def _change(self, row: _Row) -> None:
+    def _change(self, row: _HoldRow) -> None:
         hold_id, left = row.values.get("hold", ""), row.values.get("held", 0)
         packed = self._open.pop(hold_id, None)
         if packed is None:
             raise _fault(hold_id, f"to be open for {_name(row)}")
-        hold = _Hold._make(_PACKED.unpack(packed))
+        hold = _HoldFigures._make(_PACKED.unpack(packed))
         _check_change(hold_id, hold, row)
         if left:
             hold = hold._replace(held=left, captured=hold.captured + row.amount, parts=hold.parts + 1)
             self._open[hold_id] = _PACKED.pack(*hold)
 
 
-def _check_change(hold_id: str, hold: _Hold, row: _Row) -> None:
+def _check_change(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> None:
     left, released = row.values.get("held", 0), row.values.get("released", 0)
     was_due, is_expiry = is_due(hold.expires_ns, row.time_ns), row.kind == LegKind.EXPIRE
     if (row.source, row.target) != (hold.source, hold.target):
@@ -124,7 +136,7 @@ def _check_change(hold_id: str, hold: _Hold, row: _Row) -> None:
         raise _fault(hold_id, "to end with its expiry")
 
 
-def _name(row: _Row) -> str:
+def _name(row: _HoldRow) -> str:
     return "its expiry" if row.kind == LegKind.EXPIRE else f"the {row.kind} {row.tx_id!r}"
 
 

@@ -124,8 +124,13 @@ class Payments:
             ids = error["metadata"] | {"client_tx_id": payment.tx_id}
             raise to_error(Refusal(Code[error["code"]], error["reason"], error["message"], metadata=ids))
         return Transfer(
-            *(payment.tx_id, source, target, payment.amount, TransferStatus.COMMITTED_OK),
-            *(int(outcome["index"]), int(outcome["time_ns"])),
+            payment.tx_id,
+            source,
+            target,
+            payment.amount,
+            TransferStatus.COMMITTED_OK,
+            index=int(outcome["index"]),
+            time_ns=int(outcome["time_ns"]),
             memo=memo,
             reference=reference,
             repeated=outcome["repeated"],

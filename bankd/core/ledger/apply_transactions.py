@@ -53,7 +53,7 @@ _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
 
 
 @attrs.define(eq=False)
-class _Row:
+class _NewRow:
     """A row that is not recorded yet. It begins as it was sent, and then gets what was decided."""
 
     leg: Leg
@@ -72,15 +72,15 @@ class _Moment(NamedTuple):
     default_code: str
 
 
-def _rows_of(transaction: Transaction) -> list[_Row]:
+def _rows_of(transaction: Transaction) -> list[_NewRow]:
     """Return the rows of a transaction as it was sent: the header, if there are several legs, and then each leg."""
     legs, common, count = transaction.legs, transaction.values, len(transaction.legs)
     if count == 1:
-        rows = [_Row(legs[0], {**common, **legs[0].values}, legs[0].amount)]
+        rows = [_NewRow(legs[0], {**common, **legs[0].values}, legs[0].amount)]
     else:
-        rows = [_Row(_HEADER, {**common, "legs": count}, 0)]
+        rows = [_NewRow(_HEADER, {**common, "legs": count}, 0)]
         for number, leg in enumerate(legs, 1):
-            rows.append(_Row(leg, {**common, **leg.values, "leg": number, "legs": count}, leg.amount))
+            rows.append(_NewRow(leg, {**common, **leg.values, "leg": number, "legs": count}, leg.amount))
     for row in rows:
         if row.leg.kind is not _TRANSFER:
             row.values["kind"] = row.leg.kind
@@ -104,7 +104,7 @@ class _Applier:
         self._recorder = recorder
         self._accounts = recorder.accounts
         self._transfers = recorder.transfers
-        self._rows: list[_Row] = []  # decided, and not recorded yet
+        self._rows: list[_NewRow] = []  # decided, and not recorded yet
         self._reversals = Reversals(self._transfers, self._new_original)
         self._rules = Rules(recorder, self._reversals)
         self._plain = TransactionDone(_OK, recorder.index, recorder.time_ns)  # the usual answer
@@ -114,9 +114,10 @@ class _Applier:
         ids = [transaction.row_ids for transaction, _ in sent]
         self._recorder.leg_work += sum([1 + len(leg.values) for transaction, _ in sent for leg in transaction.legs])
         is_new = self._transfers.add_whole(ids)
-        decided = [
-            (new and self._decide(*one, own)) or self._moment() for one, own, new in zip(sent, ids, is_new, strict=True)
-        ]
+        decided: list[TransactionDone | _Moment] = []
+        for (transaction, command), own_ids, new in zip(sent, ids, is_new, strict=True):
+            done = self._decide(transaction, command, own_ids) if new else None
+            decided.append(done or self._moment())  # A retry or a refusal is answered from its recorded rows.
         self._record([id_ for own, new in zip(ids, is_new, strict=True) if new for id_ in own])
         outcomes = [
             self._recorded_answer(sent[at][0], ids[at], is_new[at], one) if isinstance(one, _Moment) else one
@@ -150,7 +151,7 @@ class _Applier:
             return TransactionDone(_OK, self._plain.index, self._plain.time_ns, amounts=amounts)
         return self._plain if took_effect else None
 
-    def _run(self, row: _Row, tx_id: TxId, command: SubmitTransactions) -> bool:
+    def _run(self, row: _NewRow, tx_id: TxId, command: SubmitTransactions) -> bool:
         """Let the rules decide one leg. Return whether it took effect."""
         leg, numbers = row.leg, self._accounts.numbers
         row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
@@ -171,7 +172,7 @@ class _Applier:
         row.reason, row.available = reason, figure
         return False
 
-    def _run_other(self, row: _Row, tx_id: TxId, command: SubmitTransactions) -> Verdict:
+    def _run_other(self, row: _NewRow, tx_id: TxId, command: SubmitTransactions) -> Verdict:
         leg, rules = row.leg, self._rules
         if leg.kind is _HOLD:
             return rules.hold(tx_id, command.caller, row.source, row.target, leg.amount, leg.values, command.unforced)
@@ -183,7 +184,7 @@ class _Applier:
         row.source = self._accounts.numbers.get(leg.source, NO_ACCOUNT)  # the leg may have opened it
         return verdict
 
-    def _settle_values(self, row: _Row) -> None:
+    def _settle_values(self, row: _NewRow) -> None:
         """Change the values that depend on how the whole transaction ended."""
         values = row.values
         if row.leg.amount and ("up_to" in values or row.leg.kind not in PAYMENT_KINDS):
@@ -195,7 +196,7 @@ class _Applier:
         if is_default and row.leg.kind is not LegKind.CURRENCY:
             del values["currency"]
 
-    def _refuse(self, rows: Sequence[_Row], cause: _Row, ids: Sequence[TxId]) -> None:
+    def _refuse(self, rows: Sequence[_NewRow], cause: _NewRow, ids: Sequence[TxId]) -> None:
         """Undo a transaction, and make its rows say so."""
         self._rules.undo()
         found = (cause.source, cause.target)
@@ -270,9 +271,10 @@ class _Applier:
         index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
         for place, leg in enumerate(legs, 1):
             if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
-                details = (place, leg.available, leg.missing)
                 exceeded = exceeded_limit(leg.optional)
-                return TransactionDone(leg.reason, index, time_ns, *details, repeated=repeated, exceeded=exceeded)
+                return TransactionDone(
+                    leg.reason, index, time_ns, place, leg.available, leg.missing, repeated=repeated, exceeded=exceeded
+                )
         has_open_amount = any(_has_open_amount(leg.optional) for leg in legs)
         amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_open_amount else ()
         return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts))

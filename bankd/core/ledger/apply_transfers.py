@@ -236,10 +236,12 @@ class _SlowPath:
 
 def _recorded_answer(recorder: Recorder, row: TransferFields) -> tuple[int, RowDetail]:
     """Answer a row whose id is recorded."""
-    recorded = recorder.transfers.find_row(row[0])
+    tx_id, source, target, amount, values = row
+    recorded = recorder.transfers.find_row(tx_id)
     assert recorded is not None, f"{row} was taken for a retry, but its id is not recorded"
     first = recorder.transfers.record_at(recorded)
-    if differs := differing_fields(first, *row[1:], recorder.accounts.currencies.by_number[DEFAULT_NUMBER].code):
+    default_code = recorder.accounts.currencies.by_number[DEFAULT_NUMBER].code
+    if differs := differing_fields(first, source, target, amount, values, default_code):
         return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
     reason = first.reason.beyond_status
     return first.reason, RowDetail(

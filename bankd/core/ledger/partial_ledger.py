@@ -110,7 +110,8 @@ class State:
                 record = transfers.record_at(row)
             else:
                 continue
-            yield tx_id, RecordedRow(record, *transfers.returned(tx_id, filed, end))
+            returned, reversals = transfers.returned(tx_id, filed, end)
+            yield tx_id, RecordedRow(record, returned, reversals)
 
     def copy_requests(self, ids: Iterable[TxId], filed: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
         """Yield the requests with these ids that were recorded up to this log index."""

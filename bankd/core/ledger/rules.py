@@ -110,10 +110,12 @@ class Rules:
         if reason is not _OK:
             return verdict
         if amount:
-            expires_ns = expiry_ns(time_ns, values)
+            expires_ns, number, (_, _, counts_out, counts_in) = expiry_ns(time_ns, values), holds.placed, sides
+            held, captured, parts = amount, 0, 0
             hold = OpenHold(
-                hold_id, caller, expires_ns, holds.placed, source, target, amount, amount, 0, time_ns, 0, *sides[2:]
-            )
+                hold_id, caller, expires_ns, number, source, target, amount, held, captured, time_ns, parts,
+                counts_out, counts_in,
+            )  # fmt: skip
             holds.place(hold)
             self.undo_log.append((holds.undo_place, (hold,)))
         return _OK, 0, {"held": amount}

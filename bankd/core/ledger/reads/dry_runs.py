@@ -137,7 +137,8 @@ class DryRuns:
             transfers.undo(gains, end)
             gains[OPENING_NUMBER] = sum(accounts.initial_balances(count))
         # A run keeps its time for as long as it keeps its state.
-        time_ns = (index == at_index and query.carried.totals.time_ns) or max(clock_ns, self._time_ns)
+        kept_ns = query.carried.totals.time_ns if index == at_index else 0
+        time_ns = kept_ns or max(clock_ns, self._time_ns)
         callers = {command.caller for command in query.commands if isinstance(command, SubmitTransactions)}
         totals = state.copy_totals(index, time_ns, FIRST_DRY_HOLD, callers)
         excerpt = Excerpt(accounts.currencies.by_number, state.copy_accounts(numbers, gains), totals=totals)

@@ -43,7 +43,7 @@ class PastAccounts:
         balances = dict(zip(numbers, self._balances.balances_of(past, numbers), strict=True))
         if query.at_ns:
             bare = tuple([self._accounts.without_settings(number, balances[number]) for number in numbers])
-            return AccountsPage(bare, bool(next_after), next_after, 0, past.index, query.at_ns > time_ns)
+            return AccountsPage(bare, bool(next_after), next_after, index=past.index, provisional=query.at_ns > time_ns)
         records = {number: self._accounts.record(number, balances[number], time_ns) for number in numbers}
         knows_holds = not self._holds.placed or past.walked is None
         if knows_holds and self._holds.placed:

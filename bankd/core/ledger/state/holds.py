@@ -20,7 +20,7 @@ from typing import Final
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
 from bankd.core.ledger.state.sorted_records import SortedRecords
-from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX
+from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX, TxId
 
 # Big-endian numbers sort as their bytes do. No id and no name of a caller has a NUL (K5).
 _NUMBERS: Final = Struct(">QQIIqqqQBB")  # the fields of `OpenHold` from `expires_ns` on, its two flags in one byte
@@ -70,8 +70,12 @@ class Holds:
 
     def add(self, hold: OpenHold) -> None:
         """Add a hold that was placed before: after a change, or from a frozen state."""
-        key = hold.hold_id.encode() + b"\0"
-        record = key + hold.caller.encode() + _NUMBERS.pack(*hold[2:-2], hold.counts_out + 2 * hold.counts_in)
+        key, flags = hold.hold_id.encode() + b"\0", hold.counts_out + 2 * hold.counts_in
+        numbers = _NUMBERS.pack(
+            hold.expires_ns, hold.number, hold.source, hold.target, hold.amount, hold.held, hold.captured,
+            hold.created_ns, hold.parts, flags,
+        )  # fmt: skip
+        record = key + hold.caller.encode() + numbers
         self._by_id.add(key, record)
         if hold.expires_ns:
             self._by_expiry.add(record[_NUMBERS_AT:_SOURCE_AT], record)
@@ -136,5 +140,11 @@ def _id_key(record: bytes) -> bytes:
 
 
 def _unpack(record: bytes) -> OpenHold:
+    hold_id, caller = record[:_NUMBERS_AT].decode().split("\0")
     numbers = _NUMBERS.unpack_from(record, _NUMBERS_AT)
-    return OpenHold._make((*record[:_NUMBERS_AT].decode().split("\0"), *numbers[:-1], *_FLAGS[numbers[-1]]))
+    expires_ns, number, source, target, amount, held, captured, created_ns, parts, flags = numbers
+    counts_out, counts_in = _FLAGS[flags]
+    return OpenHold(
+        TxId(hold_id), caller, expires_ns, number, source, target, amount, held, captured, created_ns, parts,
+        counts_out, counts_in,
+    )  # fmt: skip

@@ -182,8 +182,8 @@ class Transfers:
     def replay(self, balances: "array[int]", begin: int, end: int) -> None:
         """Add to the balances, which are by account number, what these rows in memory have moved."""
         rows = slice(begin - self.index.base, end - self.index.base)
-        moved = (self._sources[rows], self._targets[rows], self._amounts[rows], self._statuses[rows])
-        self._accounts.arrays.replay(balances, *moved)
+        sources, targets = self._sources[rows], self._targets[rows]
+        self._accounts.arrays.replay(balances, sources, targets, self._amounts[rows], self._statuses[rows])
 
     def undo(self, gains: list[int] | defaultdict[int, int], begin: int = 0) -> None:
         """Subtract from `gains` what the rows in memory, from row `begin` on, have added to each account."""
@@ -389,12 +389,15 @@ class Transfers:
         values: Values,
     ) -> TransferRecord:
         (source, target), ids, (reason, status) = numbers, self._accounts.ids, _DECIDED[status_byte]
+        index, time_ns = moment
         names = names or (ids[source] if source else AccountId(""), ids[target] if target else AccountId(""))
+        source_id, target_id = names
         missing = missing_accounts(names, source, target, values) if reason is Reason.INVALID_ACCOUNT else ()
         currency = self._currency(source, values)
         return TransferRecord(
-            tx_id, *names, amount, status, *moment, available, values, missing=missing, reason=reason, currency=currency
-        )
+            tx_id, source_id, target_id, amount, status, index, time_ns, available, values,
+            missing=missing, reason=reason, currency=currency,
+        )  # fmt: skip
 
     def _currency(self, source: int, values: Values) -> Currency:
         """Return the currency of the amounts in a row."""

@@ -26,7 +26,8 @@ def with_limits(old: Usages, limits: Iterable[Limit], time_ns: int, next_hold: i
 
 def uses(usages: Usages, time_ns: int) -> tuple[LimitUse, ...]:
     """Return what is used of each limit at this time."""
-    return tuple([LimitUse(*_present(usage, time_ns, 0)[:4]) for usage in usages])
+    present = [_present(usage, time_ns, next_hold=0) for usage in usages]
+    return tuple([LimitUse(one.limit, one.amount, one.payments, one.resets_ns) for one in present])
 
 
 def allowance(usages: Usages, time_ns: int) -> int:
@@ -80,7 +81,7 @@ def _present(usage: Usage, time_ns: int, next_hold: int) -> Usage:
 
 
 def _unused(limit: Limit, time_ns: int, next_hold: int) -> Usage:
-    return Usage(limit, 0, 0, period_end_ns(limit, time_ns), next_hold)
+    return Usage(limit, amount=0, payments=0, resets_ns=period_end_ns(limit, time_ns), first_hold=next_hold)
 
 
 def _calendar(limit: Limit) -> tuple[str, str, int]:
