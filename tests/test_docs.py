@@ -263,8 +263,9 @@ def test_every_fault_that_is_cited_has_its_entry():
 
 
 def test_every_promise_that_is_cited_stands_in_the_contract():
-    known = set(re.findall(r"^\| ([A-Z]\d+) \|", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE))
-    assert len(known) > 25
+    known = re.findall(r"^(?:- \*\*|### )([A-Z]\d+)\b", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE)
+    rules = [id_ for id_ in known if id_.startswith("K")]
+    assert rules == [f"K{number}" for number in range(1, len(rules) + 1)]
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
 
 
