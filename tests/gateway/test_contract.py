@@ -152,7 +152,9 @@ def test_the_contract_holds_when_a_real_node_fails_or_restarts(title, clients, t
 
 
 def test_every_decision_is_in_the_table():
-    decisions = set(re.findall(r"^\| (K\d+) \|", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE))
+    decisions = set(
+        re.findall(r"^(?:- \*\*|### )(K\d+)\b", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE)
+    )
     tested = {title.partition(" ")[0] for title in (*CASES, *FAULT_CASES, *RESTART_CASES)}
     assert decisions - tested == ELSEWHERE.keys()
 
