@@ -21,7 +21,7 @@ from bankd.types import LINEARIZABLE, ReadMode
 
 if TYPE_CHECKING:
     from bankd.client import SyncBankClient
-    from bankd.embedded.node import EmbeddedNode
+    from bankd.embedded.shared import SharedNode
 
 T = TypeVar("T")
 
@@ -47,7 +47,7 @@ class CommandContext:
         self.printer = printer
         self.reached: Reached | None = None
         self._bank: SyncBankClient | None = None
-        self._node: EmbeddedNode | None = None  # of --data
+        self._node: SharedNode | None = None  # of --data
         self._explainer: Explainer | None = None
         self._context_in_use = ""
         self._started_at = time.monotonic()
@@ -126,14 +126,18 @@ class CommandContext:
         node = self._node or self._open_folder(self.options.data)
         return kind(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
 
-    def _open_folder(self, folder: str) -> "EmbeddedNode":
-        """Run the bank of --data until the command ends. Raises NodeError, or CommandFailed (usage)."""
+    def _open_folder(self, folder: str) -> "SharedNode":
+        """Share the bank of --data until the command ends. Raises NodeError, or CommandFailed (usage)."""
         if not os.path.isdir(folder):  # A mistyped name must not become a new bank.
             raise usage(f"there is no folder {folder}", "correct --data; for a new bank, make an empty folder first")
-        from bankd.embedded import make_node
+        from bankd.client.options import TIMEOUT_S
+        from bankd.embedded import make_shared_node
 
+        timeout_s = self.options.timeout or TIMEOUT_S
         try:
-            self._node = node = make_node(os.path.abspath(folder), cluster=self.options.cluster)
+            self._node = node = make_shared_node(
+                os.path.abspath(folder), cluster=self.options.cluster, timeout_s=timeout_s
+            )
         except ValueError as error:
             raise usage(str(error), "correct --cluster") from None
         node.open()

@@ -19,7 +19,7 @@ def lacks(message):
 
 def needs_root():
     if os.geteuid() != 0:
-        lacks("this test mounts file systems or makes network namespaces: run it as root")
+        lacks("this test mounts file systems, makes network namespaces or changes its user: run it as root")
 
 
 def needs(program, *, package=None):

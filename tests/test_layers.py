@@ -94,7 +94,8 @@ MAY_IMPORT = {
         "tracing",
         "wire",
     },
-    "embedded": VALUES | {"client", "config", "core.replica", "node", "process", "snapshot", "storage"},
+    "embedded": VALUES
+    | {"client", "config", "core.replica", "file_errors", "node", "os_files", "process", "snapshot", "storage"},
     "testing": VALUES
     | CORE
     | {"auth", "client", "config", "node", "process", "simulator.world", "snapshot", "storage", "wire"},
@@ -141,6 +142,7 @@ MAY_IMPORT = {
         "config",
         "commandline",
         "demo",
+        "embedded",
         "file_errors",
         "gateway",
         "grpc_api",

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from os import PathLike
 from time import time_ns
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import attrs
 
@@ -13,8 +13,8 @@ from bankd.address import join_address
 from bankd.client.core.arguments import read_mode, seconds
 from bankd.client.core.ids import check_id_prefix
 from bankd.client.retry import RetryPolicy
-from bankd.errors import CertificateUnusable
-from bankd.types import LINEARIZABLE, ClusterId, ReadMode
+from bankd.errors import CertificateUnusable, Refusal
+from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, ReadMode
 from bankd.units import SECONDS_PER_UNIT, parse_quantity
 
 FilePath = str | PathLike[str]
@@ -47,6 +47,25 @@ class LocalNode(Protocol):
 
     def connect(self) -> "socket":
         """Return a non-blocking socket that is connected to the node. Raises as `check`, or OSError. Never waits."""
+
+
+@runtime_checkable
+class SharedFolder(LocalNode, Protocol):
+    """A local node that may run in any process that shares its folder. Its client dials no address."""
+
+    @property
+    def host(self) -> str:
+        """The process that the client has last connected to, in words for a message."""
+
+    def check_host(self, directory_id: DirectoryId) -> None:
+        """Raise HandshakeRefused unless a node with this data directory is the bank that the client has opened."""
+
+    def explain_silence(self) -> Refusal:
+        """Return why calls get no answer at present. The refusal is retryable."""
+
+
+def _shared_folder(options: "ClientOptions") -> SharedFolder | None:
+    return options.local_node if isinstance(options.local_node, SharedFolder) else None
 
 
 def _load_credentials(options: "ClientOptions") -> "Credentials | None":
@@ -125,6 +144,7 @@ class ClientOptions:
     credentials: "Credentials | None" = attrs.field(default=attrs.Factory(_load_credentials, takes_self=True))
     clock_ns: Callable[[], int] = attrs.field(default=attrs.Factory(_wall_clock, takes_self=True))
     id_prefix: str = attrs.field(default="", converter=check_id_prefix)
+    shared_folder: SharedFolder | None = attrs.field(init=False, default=attrs.Factory(_shared_folder, takes_self=True))
 
     def __attrs_post_init__(self) -> None:
         if self.token and self.credentials is None and not all(map(address.is_loopback, self.endpoints)):
@@ -138,6 +158,8 @@ class ClientOptions:
         self, address: str, cluster_id: ClusterId = ClusterId(0), retry: RetryPolicy = ONE_TRY
     ) -> "ClientOptions":
         """Return these options for a client that speaks only to the node at `address`. By default it tries once."""
+        if self.shared_folder is not None:  # Its host reports an address at which another bank may listen.
+            address = self.shared_folder.address
         return attrs.evolve(self, endpoints=address, retry=retry, follow_leader=False, cluster_id=cluster_id)
 
 

@@ -1,12 +1,13 @@
 """The commands that run nodes and gateways, and write and check their configuration."""
 
 import argparse
+import os
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from bankd.commandline.output import Output, show
-from bankd.commandline.parser import Command, Parser, whole
+from bankd.commandline.parser import Command, Parser, UsageError, whole
 from bankd.commands.options import (
     UNUSED_BY_GATEWAYS,
     UNUSED_BY_NODES,
@@ -19,29 +20,45 @@ from bankd.config import Role
 from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
 
 
+def declare_serve(parser: Parser) -> None:
+    declare_config(parser, or_folder=True)
+    parser.flags.add_argument(
+        "--shared",
+        action="store_true",
+        help="also serve the programs that open the folder with shared=True; the one that runs the bank hands it over",
+    )
+
+
 def serve(options: argparse.Namespace) -> int:
     from bankd.process.heap import tune_heap
 
+    if options.shared and not os.path.isdir(options.config):
+        raise UsageError(f"--shared needs the folder of a bank, and {options.config} is no folder")
     tune_heap()
     config = load_node(options)
     warn_of_unused_overrides(options, UNUSED_BY_NODES)
-    from bankd.node.serve import ServeNode, run
+    from bankd.node import serve as node_serve
     from bankd.process.logging_setup import keep_stderr_from_blocking, reload_logging
 
     keep_stderr_from_blocking()
-    serve_node: ServeNode | None = None
+    serve_node: node_serve.ServeNode = node_serve.serve
     if config.listen.grpc or config.listen.grpc_tls:
         from bankd.node.grpc.server import serve_with_grpc  # gRPC takes long to load
 
         serve_node = serve_with_grpc
-    return run(config, serve_node, reload_log=partial(reload_logging, lambda: load_node(options).log))
+    if options.shared:
+        from bankd.embedded.server import require_shareable, serve_shared
+
+        require_shareable(config)
+        serve_node = partial(serve_shared, serve_node)
+    return node_serve.run(config, serve_node, reload_log=partial(reload_logging, lambda: load_node(options).log))
 
 
 SERVE: Final = Command(
     "serve",
     "Run one node until SIGTERM or Ctrl-C.",
     ("bankd serve bankd.toml", "bankd serve my-bank --set listen.address=127.0.0.1:7411"),
-    partial(declare_config, or_folder=True),
+    declare_serve,
     serve,
 )
 

@@ -4,7 +4,8 @@
         bank.create_account("ann")
 
 The bank is an ordinary client, and behind it an ordinary node, which runs in a thread (run.py). A pair of sockets
-connects the two. So the calls, the errors, the files and the syncs are those of a cluster with one node.
+connects the two. So the calls, the errors, the files and the syncs are those of a cluster with one node. If several
+processes share the folder, one of them runs the node for all (shared.py).
 """
 
 import os
@@ -16,7 +17,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
 
-from bankd.client.options import SCHEME, FilePath
+from bankd.client.options import SCHEME, TIMEOUT_S, FilePath
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
 from bankd.embedded.sync import SyncEmbeddedBank
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from bankd.client.aio import BankClient
     from bankd.client.drivers.environment import Environment
     from bankd.embedded.node import EmbeddedNode
+    from bankd.embedded.shared import SharedNode
 
 __all__ = ["MEMORY", "open_bank", "open_bank_async"]
 
@@ -62,11 +64,13 @@ def open_bank(
     *,
     listen: str | None = None,
     settings: Mapping[str, object] | None = None,
+    shared: bool = False,
     **options: Unpack[Options],
 ) -> SyncBankClient:
     """Open a bank, and return a blocking client of it. Use it in a `with` block, or call `close`.
 
-    Threads may share the client. A folder can be open only once at a time, and a forked child cannot use the bank.
+    Threads may share the client. Without `shared`, a folder can be open only once at a time, and a forked child cannot
+    use the bank.
 
     If the bank fails, for example because its disk does, it closes. Its calls then raise `Unavailable` with the reason
     and the message of the cause. A write that was in progress raises `OutcomeUnknown`.
@@ -77,16 +81,19 @@ def open_bank(
       listen: an address such as "127.0.0.1:7401", at which other processes can use the bank while it is open.
       settings: values for the keys `storage.*` and `limits.*` of a node's configuration, and for `listen.advertise`
         and `listen.allow_remote_plaintext`. An example is `{"storage.min_free": "100MiB"}`.
+      shared: whether other processes may have the folder open, too. One of them runs the bank, with its own `listen`
+        and `settings`, and another takes over when it ends. A URL is always shared.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
 
     Raises:
       ValueError: an argument is invalid, or does not fit `where`.
-      DataDirLocked: the folder is open already, in this process or in another one.
+      DataDirLocked: the folder is open already, in this process or in another one. With `shared`, this
+        means that it was not shared with this process within `timeout_s`.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
     if _is_url(where, listen, settings):
         return SyncBankClient.from_url(os.fspath(where), **options)
-    return SyncEmbeddedBank(_node_for(where, listen, settings, options), **options).__enter__()
+    return SyncEmbeddedBank(_node_for(where, listen, settings, shared, options), **options).__enter__()
 
 
 def open_bank_async(
@@ -94,6 +101,7 @@ def open_bank_async(
     *,
     listen: str | None = None,
     settings: Mapping[str, object] | None = None,
+    shared: bool = False,
     **options: Unpack[AsyncOptions],
 ) -> "BankClient":
     """Return an async client of a bank, for trio and asyncio. `async with` opens the bank, and so does `open`.
@@ -105,7 +113,7 @@ def open_bank_async(
 
     if _is_url(where, listen, settings):
         return BankClient.from_url(os.fspath(where), **options)
-    return EmbeddedBank(_node_for(where, listen, settings, options), **options)
+    return EmbeddedBank(_node_for(where, listen, settings, shared, options), **options)
 
 
 def make_node(
@@ -120,6 +128,31 @@ def make_node(
 
     `clock_ns` is the bank's clock, in nanoseconds since 1970 UTC. The other arguments are those of `open_bank`.
     """
+    folder = _folder_of(where)
+    from bankd.embedded.node import EmbeddedNode  # This takes ten times as long as the client, so a URL does without.
+
+    return EmbeddedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, clock_ns=clock_ns)
+
+
+def make_shared_node(
+    where: FilePath,
+    *,
+    listen: str | None = None,
+    settings: Mapping[str, object] | None = None,
+    cluster: str | None = None,
+    timeout_s: float = TIMEOUT_S,
+) -> "SharedNode":
+    """Return the node of a shared folder, not opened yet, as `make_node` does for a folder of one process."""
+    folder = _folder_of(where)
+    if folder is None:
+        raise ValueError(f"processes cannot share {MEMORY!r} (give a folder, or leave out shared=True)")
+    from bankd.embedded.shared import SharedNode
+
+    return SharedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, timeout_s=timeout_s)
+
+
+def _folder_of(where: FilePath) -> Path | None:
+    """Return None for ":memory:". Raises CannotEmbed if this process can run no node, and ValueError for a bad name."""
     if sys.platform == "win32":
         raise CannotEmbed("an embedded bank needs Linux or macOS (on Windows use WSL, or the URL of a server)")
     if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
@@ -134,10 +167,7 @@ def make_node(
         raise ValueError(f"{name!r} is not the name of a folder (give a folder, {MEMORY!r}, or a URL such as {url})")
     if name != MEMORY and ":" in name and name.lower().strip(": ") == "memory":
         raise ValueError(f"{name!r} looks like a slip (write {MEMORY!r}, or {'./' + name!r} for a folder of this name)")
-    from bankd.embedded.node import EmbeddedNode  # This takes ten times as long as the client, so a URL does without.
-
-    folder = None if name == MEMORY else Path(name).expanduser().absolute()
-    return EmbeddedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, clock_ns=clock_ns)
+    return None if name == MEMORY else Path(name).expanduser().absolute()
 
 
 def _is_url(where: FilePath, listen: str | None, settings: Mapping[str, object] | None) -> bool:
@@ -151,10 +181,13 @@ def _is_url(where: FilePath, listen: str | None, settings: Mapping[str, object] 
 
 
 def _node_for(
-    where: FilePath, listen: str | None, settings: Mapping[str, object] | None, options: Mapping[str, Any]
-) -> "EmbeddedNode":
+    where: FilePath, listen: str | None, settings: Mapping[str, object] | None, shared: bool, options: Mapping[str, Any]
+) -> "EmbeddedNode | SharedNode":
     if given := [name for name in ("ca", "certificate", "key", "token") if options.get(name)]:
         raise ValueError(
             f"{given[0]} is for a server, and this bank runs in this process (leave it out, or give a URL)"
         )
-    return make_node(where, listen=listen, settings=settings, cluster=options.get("cluster"))
+    cluster, timeout_s = options.get("cluster"), options.get("timeout_s", TIMEOUT_S)
+    if shared:
+        return make_shared_node(where, listen=listen, settings=settings, cluster=cluster, timeout_s=timeout_s)
+    return make_node(where, listen=listen, settings=settings, cluster=cluster)

@@ -13,12 +13,13 @@ from bankd.client.aio import BankClient
 
 if TYPE_CHECKING:
     from bankd.embedded.node import EmbeddedNode
+    from bankd.embedded.shared import SharedNode
 
 
 class EmbeddedBank(BankClient):
     """What `open_bank_async` returns for a folder, or for ":memory:"."""
 
-    def __init__(self, node: "EmbeddedNode", **options: Any) -> None:
+    def __init__(self, node: "EmbeddedNode | SharedNode", **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
 

@@ -5,7 +5,7 @@ It differs from the environment of `bankd serve` in these points:
 - The program's clients connect through pairs of sockets. Unless it asks for a port, the node neither listens nor dials.
 - The node changes nothing that the whole process shares: not the garbage collector, and not the limit of open files.
   It sends nothing to systemd, which would take that for the program's own state.
-- A forked child keeps neither the lock of the folder nor the port (forks.py).
+- A forked child keeps neither the lock of the folder nor the node's files and sockets (forks.py).
 - Only a bank of one node starts. A member of a cluster needs the ports and certificates that its peers expect.
 """
 
@@ -33,16 +33,20 @@ from bankd.process.descriptors import FILES_WANTED
 from bankd.process.memory import Memory, read_memory
 from bankd.process.service_manager import ServiceManager
 from bankd.snapshot.start import Opened
-from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.lock import OsLock
 
 BUFFER_BYTES: Final = 256 * 1024  # of each socket of a pair; with less, a batch takes many turns of the two threads
 
 
 class PairListener(trio.abc.Listener[Transport]):
-    """Accepts the connections of clients in this process. It outlives a node that restarts within `serve`."""
+    """Accepts the connections of clients in this process. It outlives a node that restarts within `serve`.
 
-    def __init__(self) -> None:
+    Connections wait until `ready` is set. Before that, a stale read would see a bank that has not applied its log.
+    """
+
+    def __init__(self, ready: trio.Event) -> None:
+        self._ready = ready
         self._waiting: deque[socket] = deque()  # the node's ends, until it accepts them
         self._arrived = AutoResetEvent()
         self._token: trio.lowlevel.TrioToken | None = None
@@ -61,7 +65,7 @@ class PairListener(trio.abc.Listener[Transport]):
 
     async def accept(self) -> Transport:
         self._token = trio.lowlevel.current_trio_token()
-        await trio.lowlevel.checkpoint()
+        await self._ready.wait()
         while not self._waiting:
             await self._arrived.wait()
         return TcpTransport(trio.SocketStream(trio.socket.from_stdlib_socket(self._waiting.popleft())))
@@ -75,15 +79,19 @@ class PairListener(trio.abc.Listener[Transport]):
 
 
 class FolderDisk(OsDisk):
-    """The real disk, with a lock that no forked child keeps, and whose refusal says how to share a bank."""
+    """The real disk, whose lock and files no forked child keeps. Its refusal says how to share a bank."""
 
     def take_lock(self, directory: Path) -> OsLock:
         advice = (
-            f" (a folder can be open only once; to share the bank between processes, serve it with "
-            f"`bankd serve {directory}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
+            " (to share the bank, open it with shared=True in every process; "
+            f"or serve it with `bankd serve {directory}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
         )
         with forks.guard:
             return forks.close_in_children(OsLock(directory, advice))
+
+    def _open(self, path: Path, flags: int) -> OsFile:
+        with forks.guard:
+            return forks.close_in_children(super()._open(path, flags))
 
 
 def guest_environment(disk: Disk, pairs: PairListener, *, listens: bool, clock_ns: Callable[[], int]) -> Environment:

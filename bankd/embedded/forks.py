@@ -1,7 +1,8 @@
 """Keep a forked child from holding what belongs to the nodes of its parent.
 
 A child has no thread but the one that forked, and copies of all descriptors. With these it would keep a folder locked
-and a port taken after its parent has died, and keep connections open that a node has closed. So it closes them first.
+and a port taken after its parent has died, and keep connections open that a node has closed, and the room of deleted
+files in use. So it closes them first.
 """
 
 import os
@@ -23,7 +24,7 @@ _parents_own: Final[WeakSet[Closable]] = WeakSet()
 
 
 def close_in_children(resource: C) -> C:
-    """Register a lock or a socket, and return it. The caller has held `guard` since before it was opened."""
+    """Register a lock, a file or a socket, and return it. The caller has held `guard` since before it was opened."""
     _parents_own.add(resource)
     return resource
 

@@ -15,6 +15,7 @@ from bankd.embedded.environment import FolderDisk
 from bankd.embedded.run import CLOSED, Run
 from bankd.errors import ConfigInvalid, Unavailable
 from bankd.node.folder import find_identity, folder_config
+from bankd.storage.files.identity import Identity
 
 # The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
 SEGMENT_SIZE: Final = "2MiB"
@@ -42,7 +43,7 @@ class EmbeddedNode:
         cluster: str | None,
         clock_ns: Callable[[], int],
     ) -> None:
-        config = _configure(folder, listen, settings, cluster)
+        config = configure(folder, listen, settings, cluster, identity_if_any(folder))
         self.address = config.listen.advertise  # Without `listen` it is only a name.
         self.clock_ns = clock_ns
         self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
@@ -91,7 +92,18 @@ class EmbeddedNode:
         return run
 
 
-def _configure(folder: Path | None, listen: str | None, settings: Mapping[str, object], cluster: str | None) -> Config:
+def identity_if_any(folder: Path | None) -> Identity | None:
+    """Return which bank a folder holds, or None if a new one may begin there. Raises as `find_identity`."""
+    return find_identity(FolderDisk(), folder) if folder is not None and os.path.isdir(folder) else None
+
+
+def configure(
+    folder: Path | None,
+    listen: str | None,
+    settings: Mapping[str, object],
+    cluster: str | None,
+    identity: Identity | None,
+) -> Config:
     """The variables BANKD_* are not read, because they may be meant for a server on the same machine."""
     if refused := [key for key in settings if key in SETTINGS and not key.startswith(SETTABLE)]:
         raise ValueError(f"settings {refused[0]}: an embedded bank does not use it (`bankd serve FOLDER` does)")
@@ -99,7 +111,6 @@ def _configure(folder: Path | None, listen: str | None, settings: Mapping[str, o
     arguments = {"storage.segment_size": segment_size, "listen.address": listen, "cluster.name": cluster}
     given = [GivenValue(key, value, "argument") for key, value in arguments.items() if value]
     given += [GivenValue(key, value, "settings") for key, value in settings.items()]
-    identity = find_identity(FolderDisk(), folder) if folder is not None and os.path.isdir(folder) else None
     try:
         return folder_config(folder or Path(":memory:"), identity, given)
     except ConfigInvalid as invalid:

@@ -15,20 +15,24 @@ import atexit
 import logging
 import os
 import threading
+import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from bankd.client.options import DEFAULT_ENDPOINT, SCHEME
 from bankd.config import Config
 from bankd.embedded import forks
 from bankd.embedded.environment import FolderDisk, PairListener, guest_environment
+from bankd.embedded.folder_socket import FolderListener, also_listening
+from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.memory_disk import MemoryDisk
 from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
 from bankd.node.driver.node import Node
+from bankd.node.io.environment import Environment
 from bankd.node.io.error_text import innermost, only_error
 from bankd.node.monitor.health import Health
 from bankd.node.serve import serve
@@ -61,20 +65,33 @@ class _Flag:
 
 
 class Run:
-    """One start of a node: its thread, and the way in which that ended."""
+    """One start of a node: its thread, and the way in which that ended.
 
-    def __init__(self, config: Config, folder: Path | None, *, listens: bool, clock_ns: Callable[[], int]) -> None:
-        self.listener = PairListener()
+    With `host`, the node uses that disk, and shares its folder until a server claims it.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        folder: Path | None,
+        *,
+        listens: bool,
+        clock_ns: Callable[[], int],
+        host: HostDisk | None = None,
+    ) -> None:
+        self._ready = trio.Event()
+        self.listener = PairListener(self._ready)
         self._config, self._folder, self._listens, self._clock_ns = config, folder, listens, clock_ns
+        self._host = host
         self._process = os.getpid()
         self._stop_asked = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
         self._has_begun = False  # The thread runs, and has seen no `stop` before.
         self.is_stopped = False
-        self._is_ready = False
         self._settled = _Flag()  # It is set when the node is ready, or has ended.
         self._ended = _Flag()
-        self._failure: BaseException | None = None
+        self.failure: BaseException | None = None
+        self.ended_at = 0.0  # in seconds of `time.monotonic`
         self._refusal: Refusal | None = None
 
     def start(self) -> None:
@@ -82,9 +99,19 @@ class Run:
         threading.Thread(target=self._main, name="bank", daemon=True).start()
 
     @property
+    def is_ready(self) -> bool:
+        """Whether the node has begun to take calls. It may have ended since."""
+        return self._ready.is_set()
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether this process has made the run, and not the one that it was forked from."""
+        return self._process == os.getpid()
+
+    @property
     def refusal(self) -> Refusal | None:
         """Why the node takes no connections from this process, or None if it does."""
-        return self._refusal if self._process == os.getpid() else _forked(self._folder, self._process)
+        return self._refusal if self.is_ours else _forked(self._folder, self._process)
 
     def wait_ready(self) -> None:
         """Wait until the node has applied its log and takes calls.
@@ -93,11 +120,11 @@ class Run:
           NodeError: it could not start.
           Unavailable: it belongs to the parent of this process.
         """
-        if self._process != os.getpid():
+        if not self.is_ours:
             raise Unavailable(_forked(self._folder, self._process))
         self._settled.wait()
-        if self._failure is not None and not self._is_ready:
-            raise self._failure
+        if self.failure is not None and not self.is_ready:
+            raise self.failure
 
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
@@ -105,17 +132,17 @@ class Run:
             self.is_stopped = True
             if not self._has_begun:
                 self._end(None)
-            elif self._token is not None and self._process == os.getpid():
+            elif self._token is not None and self.is_ours:
                 with suppress(trio.RunFinishedError):
                     self._token.run_sync_soon(self._stop_asked.set)
 
     def wait_ended(self) -> None:
-        if self._process == os.getpid():
+        if self.is_ours:
             self._ended.wait()
 
     def _end(self, failure: BaseException | None) -> None:
         with forks.guard:
-            self._failure = failure
+            self.failure, self.ended_at = failure, time.monotonic()
             self._refusal = CLOSED if failure is None else _failed(failure)
             self.listener.close_waiting()
             _runs.discard(self)
@@ -136,7 +163,7 @@ class Run:
         except BaseException as error:
             failure = _cause_of(error)
         try:
-            if failure is not None and self._is_ready:  # Otherwise `wait_ready` raises it.
+            if failure is not None and self.is_ready:  # Otherwise `wait_ready` raises it.
                 bug = None if isinstance(failure, NodeError) else failure
                 log.error("bank_closed why=%r", _failed(failure).message, exc_info=bug)
         finally:
@@ -147,8 +174,16 @@ class Run:
             self._token = trio.lowlevel.current_trio_token()
             if self.is_stopped:
                 return
-        disk = MemoryDisk() if self._folder is None else FolderDisk()
+        disk = MemoryDisk() if self._folder is None else self._host or FolderDisk()
         environment = guest_environment(disk, self.listener, listens=self._listens, clock_ns=self._clock_ns)
+        with ExitStack() as stack:
+            if self._folder is not None and self._host is not None:
+                listener = FolderListener(self._folder, self._ready, partial(self._hand_over_if_claimed, self._folder))
+                stack.callback(listener.close)
+                environment = also_listening(environment, listener)
+            await self._serve_in(environment)
+
+    async def _serve_in(self, environment: Environment) -> None:
         health, shutdown = Health(self._config), trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._shut_down_when_asked, health, shutdown)
@@ -157,9 +192,13 @@ class Run:
                 environment,
                 shutdown,
                 health=health,
-                on_started=lambda node: nursery.start_soon(self._settle, node),
+                on_started=lambda node: nursery.start_soon(self._report_ready, node),
             )
             nursery.cancel_scope.cancel()
+
+    def _hand_over_if_claimed(self, folder: Path) -> None:
+        if is_claimed(folder):
+            self._stop_asked.set()
 
     async def _shut_down_when_asked(self, health: Health, shutdown: trio.Event) -> None:
         """Finish a snapshot first, which a server would give up.
@@ -172,15 +211,19 @@ class Run:
                 await trio.sleep(POLL_S)
         shutdown.set()
 
-    async def _settle(self, node: Node) -> None:
-        """Make the node lead, and report it ready when it has done what it would have done while it was closed."""
-        node.replica.raft.campaign_if_alone()
-        node.loop.wake()
-        await _wait_until(node, lambda: True)
-        # This takes at least one more turn, in which the leader of a new cluster raises its version.
-        await _wait_until(node, lambda: _is_up_to_date(node, self._clock_ns()))
-        self._is_ready = True
+    async def _report_ready(self, node: Node) -> None:
+        await settle(node, self._clock_ns)
+        self._ready.set()
         self._settled.set()
+
+
+async def settle(node: Node, clock_ns: Callable[[], int]) -> None:
+    """Make a single node lead, and wait until it has done what it would have done while it was closed."""
+    node.replica.raft.campaign_if_alone()
+    node.loop.wake()
+    await _wait_until(node, lambda: True)
+    # This takes at least one more turn, in which the leader of a new cluster raises its version.
+    await _wait_until(node, lambda: _is_up_to_date(node, clock_ns()))
 
 
 async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
@@ -218,7 +261,7 @@ def _failed(cause: BaseException) -> Refusal:
 def _forked(folder: Path | None, parent: int) -> Refusal:
     message = (
         f"the bank runs in the process with pid {parent}, and a forked child cannot use it (to share a bank between "
-        f"processes, serve it with `bankd serve {folder or 'FOLDER'}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
+        f"processes, open {'it' if folder else 'a folder'} with shared=True, or serve it with `bankd serve`)"
     )
     return Refusal(Code.UNAVAILABLE, "FORKED", message)
 

@@ -6,12 +6,13 @@ from bankd.client.sync import SyncBankClient
 
 if TYPE_CHECKING:
     from bankd.embedded.node import EmbeddedNode
+    from bankd.embedded.shared import SharedNode
 
 
 class SyncEmbeddedBank(SyncBankClient):
     """What `open_bank` returns for a folder, or for ":memory:"."""
 
-    def __init__(self, node: "EmbeddedNode", **options: Any) -> None:
+    def __init__(self, node: "EmbeddedNode | SharedNode", **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
 

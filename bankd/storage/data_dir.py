@@ -1,6 +1,7 @@
 """Open a data directory: check which node it belongs to, and lock it for this process.
 
     LOCK           locked for the life of the process (files/lock.py)
+    SOCKET, SERVER of a folder that several processes share (bankd/embedded/shared.py)
     META           the node's identity (files/identity.py)
     PEERS          the last start of each peer (peer_starts.py)
     REFILL         exists while the node may lack data that it acknowledged (log/damaged_log.py)

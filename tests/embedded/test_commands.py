@@ -27,12 +27,20 @@ def test_bankctl_reads_and_writes_a_folder_and_leaves_it_closed(folder, tmp_path
         assert {account.account: account.balance for account in bank.iter_accounts()} == {"ann": 75, "bob": 25, "cy": 0}
 
 
-def test_bankctl_is_told_to_serve_a_folder_that_is_open(folder):
+def test_bankctl_uses_the_host_of_a_shared_folder(folder, tmp_path):
+    with open_bank(folder, shared=True) as bank:
+        for words in ("transfer ann bob 0.25", "cluster status", "audit", f"snapshot save {tmp_path / 'copy.snap'}"):
+            ran = bankctl("--data", str(folder), *words.split())
+            assert ran.exit is Exit.OK, ran.err
+        assert bank.get_balance("bob").balance == 25
+
+
+def test_bankctl_is_told_to_share_a_folder_that_is_open(folder):
     with open_bank(folder):
-        ran = bankctl("--data", str(folder), "balance", "ann")
+        ran = bankctl("--data", str(folder), "--timeout", "100ms", "balance", "ann")
     assert ran.exit is Exit.UNHEALTHY
     assert ran.err.startswith("error: DATA_DIR_LOCKED: ")
-    assert f"`bankd serve {folder}`" in ran.err
+    assert "shared=True" in ran.err
 
 
 @pytest.mark.parametrize(

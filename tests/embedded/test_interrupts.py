@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from bankd.embedded import make_node, run
+from bankd.embedded import make_node, make_shared_node, run
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.storage.files.lock import OsLock
 
@@ -41,9 +41,10 @@ def assert_nothing_runs(folder, before):
 # An interrupt in a finalizer is reported, and the program continues.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
 @pytest.mark.parametrize("step", ["__enter__", "close"])
-def test_interrupt_anywhere_leaves_the_folder_free_and_the_bank_opens_again(step, folder):
+@pytest.mark.parametrize("make", [make_node, make_shared_node])
+def test_interrupt_anywhere_leaves_the_folder_free_and_the_bank_opens_again(make, step, folder):
     before = set(run._runs)
-    with closing(SyncEmbeddedBank(make_node(folder))) as bank:
+    with closing(SyncEmbeddedBank(make(folder))) as bank:
         for place in itertools.count():
             if step == "close":
                 bank.__enter__()

@@ -106,6 +106,18 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     return DeadlineExceeded(Refusal(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, retryable=True))
 
 
+def with_cause(error: BankError, cause: Refusal, is_connected: bool) -> BankError:
+    """Return the error of a call whose time ran out, with the reason why its node is silent.
+
+    An OutcomeUnknown stays one. Without a connection, the cause replaces what an earlier try was told.
+    """
+    if isinstance(error, Unavailable | DeadlineExceeded) and not is_connected:
+        return to_error(cause)
+    if isinstance(error, OutcomeUnknown | DeadlineExceeded):
+        return type(error)(attrs.evolve(error.refusal, message=f"{error.refusal.message}; {cause.message}"))
+    return error
+
+
 def lock_timeout(connections: int) -> DeadlineExceeded:
     """Return the error of a thread whose time ran out while other threads were using all connections of the client."""
     message = (

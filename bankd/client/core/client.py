@@ -39,6 +39,7 @@ from bankd.client.core.call_errors import (
     tls_error,
     too_old,
     unreachable,
+    with_cause,
 )
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
@@ -78,6 +79,7 @@ class ClientCore:
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
         self._connector = Connector(options, self._backoff, known, traced=self._spans is not None)
+        self._shared_folder = options.shared_folder
         self._coalescer = Coalescer()
         self._queue: list[Request] = []
         self._backlog: deque[Request | AnyRow] = deque()
@@ -219,7 +221,7 @@ class ClientCore:
 
     def reject(self, connection: Connection, error: ProtocolError | TlsFailed | HandshakeRefused, now: float) -> None:
         """Close a connection because of what arrived on it, and retry its calls elsewhere."""
-        address = connection.address
+        address = connection.address if self._shared_folder is None else self._shared_folder.host
         if isinstance(error, HandshakeRefused):
             failure = attrs.evolve(error.refusal, message=f"{address}: {error.refusal.message}")
         elif isinstance(error, TlsFailed):
@@ -235,7 +237,7 @@ class ClientCore:
         """Record that the connection broke or could not be made, and retry its calls elsewhere."""
         if connection.agrees_on_tls:
             why = f"{why}, and was sent TLS (does the node take only plain text?)"
-        self._connection_lost(connection, connection_error(connection.address, why), now)
+        self._connection_lost(connection, self._no_answer(connection, why), now)
         self._admit_waiting(now)
 
     def turned_away(self, connection: Connection, refusal: Refusal, now: float) -> None:
@@ -249,7 +251,7 @@ class ClientCore:
         for connection in list(self._connector.connections):
             if connection.silent(now):
                 who = "the DNS server" if connection.is_resolving else "the node"
-                failure = connection_error(connection.address, f"{who} did not answer")
+                failure = self._no_answer(connection, f"{who} did not answer")
                 if not self._connector.keep_late(connection, failure):
                     self._connection_lost(connection, failure, now)
         self._ensure_connection(now)
@@ -435,6 +437,11 @@ class ClientCore:
             self._give_up_waiting()
         self.wake_at = min((self.wake_at, *self._connection_times(now)))
 
+    def _no_answer(self, connection: Connection, why: str) -> Refusal:
+        """Return the refusal for a connection that ended or is silent. A shared folder knows more about the cause."""
+        folder = self._shared_folder
+        return connection_error(connection.address, why) if folder is None else folder.explain_silence()
+
     def _give_up_waiting(self) -> None:
         refusal = unreachable(self._connector.failure)
         queue, self._queue = self._queue, []
@@ -473,6 +480,10 @@ class ClientCore:
         for request, pending in waiting:
             if pending.deadline <= now:
                 error = deadline_error(request, self._connection_failure(), pending.idempotency_key)
+                if self._shared_folder is not None:
+                    error = with_cause(
+                        error, self._shared_folder.explain_silence(), self._connector.current is not None
+                    )
                 self._finish(pending, error)
         self._drop_abandoned()
 

@@ -15,6 +15,8 @@ Rules
 - The client stays with the cluster whose node answers first. It refuses a cluster with another id, and that cluster
   refuses the client. So a client never resends its writes to a cluster that was restored from a backup, even if the
   name is the same.
+- The client of a shared folder learns no addresses, and stays with one data directory. All banks of one node with the
+  same name have the same cluster id.
 - Without TLS, a token is sent only to this machine, whatever addresses the nodes report.
 - A forwarded answer shows that the node is not the leader. The client then reconnects to learn who is, but at most once
   in LEADER_SOUGHT_EVERY_S. Otherwise a leader that it cannot reach would make it reconnect forever.
@@ -109,7 +111,8 @@ class Connector:
         self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
         self.retry_at = -inf  # no connection is opened before this time
         self._endpoints = Endpoints(options.endpoints)
-        self._follow_leader = options.follow_leader
+        self._shared_folder = options.shared_folder
+        self._follow_leader = options.follow_leader and options.shared_folder is None
         self._credentials = options.credentials
         self._backoff = backoff
         self._known = known or KnownCluster(options)
@@ -160,6 +163,8 @@ class Connector:
           ProtocolError: the frame is not a Hello.
         """
         theirs = connection.accept_hello(frame, self._known.hello)
+        if self._shared_folder is not None:
+            self._shared_folder.check_host(theirs.directory_id)
         self._known.stay_with(theirs)
         connection.is_late = False
         for other in [other for other in self.connections if other.state is ConnectionState.OPENING]:
@@ -250,7 +255,8 @@ class Connector:
             idle = connection.is_idle and self.failure is None
             untried = connection.is_resolving or connection.has_more_addresses
             self._endpoints.failed(connection.address, excused=idle or untried)
-            if self.failure is None or self.failure.retryable:  # a refusal says more than later failures
+            # A refusal says more than later failures, unless it came from a former host of a shared folder.
+            if self.failure is None or self.failure.retryable or self._shared_folder is not None:
                 self.failure = failure
         requests = list(connection.calls.values())
         self.close(connection)

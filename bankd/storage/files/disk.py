@@ -194,7 +194,10 @@ class OsFile:
 
     @_disk_operation
     def close(self) -> None:
-        os.close(self._descriptor)
+        """Calling this again does nothing, so a forked child can close every file that its parent has opened."""
+        descriptor, self._descriptor = self._descriptor, -1
+        if descriptor >= 0:
+            os.close(descriptor)
 
 
 class LockedFile(OsFile):

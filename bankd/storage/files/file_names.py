@@ -8,6 +8,8 @@ import re
 from typing import Final
 
 LOCK: Final = "LOCK"
+SOCKET: Final = "SOCKET"  # of a shared folder, while it has a host
+SERVER: Final = "SERVER"  # locked by `bankd serve --shared`
 META: Final = "META"
 META_RESTORING: Final = "META.restoring"
 PEERS: Final = "PEERS"
@@ -37,4 +39,5 @@ REFERENCES_SUFFIX: Final = f".references{IDS_SUFFIX}"
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file
 
-NOTHING: Final = frozenset({LOCK, "lost+found", ".DS_Store"})  # a directory with only these counts as empty
+# A directory with only these counts as empty.
+NOTHING: Final = frozenset({LOCK, SOCKET, SERVER, "lost+found", ".DS_Store"})

@@ -1,0 +1,160 @@
+"""The Unix socket in a shared folder: listen on it as the host, and connect to it as a client.
+
+Only the holder of the folder's lock creates or deletes the socket. So a socket that the holder finds was left by a
+crash, and a client that is refused knows that no process takes calls there.
+"""
+
+import logging
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from socket import AF_UNIX, SOMAXCONN, socket
+from typing import Final
+
+import attrs
+import trio
+
+from bankd.embedded import forks
+from bankd.file_errors import explain
+from bankd.node.io.environment import Environment
+from bankd.node.io.transport import TcpTransport, Transport
+from bankd.node.tasks.run import Listeners
+from bankd.storage.files.file_names import META, SOCKET
+
+log = logging.getLogger("bankd.embedded")
+
+ADDRESS_BYTES_MAX: Final = 103  # `sun_path` has 104 bytes on macOS and 108 on Linux, with the closing zero
+DESCRIPTORS: Final = "/proc/self/fd"
+CHECK_S: Final = 1.0  # between two looks at a socket that no client connects to
+
+
+def dial(folder: Path) -> socket | None:
+    """Return a non-blocking connection to the host of the folder, or None if no process listens. Never waits.
+
+    Raises:
+      BlockingIOError: the host has too many connections that it has not accepted yet.
+      OSError: this process may not connect, or can open no more files.
+    """
+    with ExitStack() as undo:
+        connection = undo.enter_context(socket(AF_UNIX))
+        connection.setblocking(False)
+        try:
+            with _address_in(folder) as address:
+                connection.connect(address)
+        except (FileNotFoundError, NotADirectoryError, ConnectionRefusedError):
+            return None
+        undo.pop_all()
+    return connection
+
+
+class FolderListener(trio.abc.Listener[Transport]):
+    """Accepts the clients of a shared folder, once `ready` is set.
+
+    `on_wake` is called before each connection is accepted, and every CHECK_S.
+    """
+
+    def __init__(self, folder: Path, ready: trio.Event, on_wake: Callable[[], None] = lambda: None) -> None:
+        self._folder, self._ready, self._on_wake = folder, ready, on_wake
+        self._socket: socket | None = None
+        self._file: os.stat_result | None = None  # that `_socket` is bound to
+        self._directory: os.stat_result | None = None
+
+    def listen(self) -> None:
+        """Create the socket. The caller holds the folder's lock.
+
+        Some file systems have no sockets. The bank then still serves its own process, as `bankctl --data` needs.
+        """
+        try:
+            self._directory = self._folder.stat()
+            self._bind()
+        except OSError as error:
+            why = f"other processes cannot use this bank: {explain(error)}"
+            log.warning("socket_unusable path=%r why=%r", str(self._folder / SOCKET), why)
+
+    async def accept(self) -> Transport:
+        await self._ready.wait()
+        while True:
+            with trio.move_on_after(CHECK_S):
+                if self._socket is None:
+                    await trio.sleep_forever()
+                else:
+                    await trio.lowlevel.wait_readable(self._socket)
+            self._on_wake()
+            if (connection := self._accept_now()) is not None:
+                return TcpTransport(trio.SocketStream(trio.socket.from_stdlib_socket(connection)))
+            self._replace_if_deleted()
+
+    async def aclose(self) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Delete the socket, unless the path leads to another one by now. Calling this again does nothing."""
+        if self._socket is not None:
+            with suppress(OSError):
+                if _is_at(self._folder / SOCKET, self._file):
+                    (self._folder / SOCKET).unlink()
+            self._socket.close()
+            self._socket = None
+
+    def _bind(self) -> None:
+        self.close()
+        path = self._folder / SOCKET
+        path.unlink(missing_ok=True)
+        with ExitStack() as undo:
+            with forks.guard:
+                listening = undo.enter_context(forks.close_in_children(socket(AF_UNIX)))
+            with _address_in(self._folder) as address:
+                listening.bind(address)
+            path.chmod(0o600)  # This is early enough, because the kernel refuses all connections until `listen`.
+            listening.listen(SOMAXCONN)
+            listening.setblocking(False)
+            self._socket, self._file = listening, path.stat()
+            undo.pop_all()
+
+    def _accept_now(self) -> socket | None:
+        """A child that kept the host's end open would hide the host's death from the client."""
+        with forks.guard, suppress(BlockingIOError, ConnectionAbortedError):
+            if self._socket is not None:
+                return forks.close_in_children(self._socket.accept()[0])
+        return None
+
+    def _replace_if_deleted(self) -> None:
+        """Without its socket, a host would keep the lock and could not be reached."""
+        with suppress(OSError):
+            is_ours = _is_at(self._folder, self._directory) and (self._folder / META).exists()
+            if is_ours and not (self._folder / SOCKET).exists():
+                self._bind()
+
+
+def also_listening(environment: Environment, listener: FolderListener) -> Environment:
+    """Return the environment of a node that listens on the folder's socket, too."""
+
+    async def listen(address: str) -> Listeners:
+        others = await environment.listen(address)
+        listener.listen()
+        return [*others, listener]
+
+    return attrs.evolve(environment, listen=listen)
+
+
+def _is_at(path: Path, file: os.stat_result | None) -> bool:
+    return file is not None and os.path.samestat(path.stat(), file)
+
+
+@contextmanager
+def _address_in(folder: Path) -> Iterator[str]:
+    """Yield a path of the folder's socket that is short enough for `bind` and `connect`."""
+    if len(os.fsencode(folder / SOCKET)) <= ADDRESS_BYTES_MAX:
+        yield str(folder / SOCKET)
+    elif os.path.isdir(DESCRIPTORS):
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            yield f"{DESCRIPTORS}/{descriptor}/{SOCKET}"
+        finally:
+            os.close(descriptor)
+    else:
+        with tempfile.TemporaryDirectory(prefix="bank-", dir="/tmp") as short:  # TMPDIR may be too long itself.
+            os.symlink(folder, f"{short}/folder")
+            yield f"{short}/folder/{SOCKET}"

@@ -1,0 +1,141 @@
+"""Decide whether this process may host a shared folder.
+
+A process hosts only if it belongs to the folder's owner, no server has claimed the folder, and it gets the lock. A
+takeover also needs the bank that the process has used before.
+
+A server claims a folder with a lock on the file SERVER, which it keeps until it ends. The present host then closes,
+and no other process competes with the server for the folder's lock. The kernel ends the claim of a server that dies.
+"""
+
+import os
+import pwd
+import shlex
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from bankd.embedded import forks
+from bankd.embedded.environment import FolderDisk
+from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
+from bankd.os_files import lock_file
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.file_names import LOCK, META, SERVER
+from bankd.storage.files.identity import Identity
+from bankd.storage.files.lock import OsLock
+from bankd.storage.install_data_dir import read_identity
+
+ROOT: Final = 0
+
+
+class NotOwner(DataDirUnusable):
+    """This process may not host the folder, because it belongs to another user."""
+
+
+class HostDisk(FolderDisk):
+    """The disk of a process that tries to host. For a takeover, `known` is the bank that it has used."""
+
+    def __init__(self, known: Identity | None) -> None:
+        super().__init__()
+        self._known = known
+        self.has_locked = False
+
+    def lock(self, directory: Path) -> OsLock:
+        """Take the lock if this process may host.
+
+        Raises:
+          DataDirLocked, NotOwner: another process has to host.
+          NodeError: the folder cannot be used, or no longer holds the known bank.
+        """
+        self._require_known(directory)  # Taking the lock would create a missing folder.
+        require_owner(directory)
+        if is_claimed(directory):
+            raise without_socket(directory, SERVER)
+        try:
+            lock = super().lock(directory)
+        except DataDirLocked:
+            raise without_socket(directory, LOCK) from None
+        try:
+            self._require_known(directory)
+        except BaseException:
+            lock.close()
+            raise
+        self.has_locked = True
+        return lock
+
+    def _require_known(self, folder: Path) -> None:
+        if self._known is not None and identity_in(folder).directory_id != self._known.directory_id:
+            raise bank_is_gone(folder)
+
+
+def identity_in(folder: Path) -> Identity:
+    """Return which bank a folder holds. Raises NodeError if it holds none, or cannot be read."""
+    try:
+        identity = read_identity(OsDisk(), folder) if os.path.isdir(folder) else None
+    except DiskFailed as error:
+        raise DataDirUnusable(f"the data directory cannot be used: {error}") from error
+    if identity is None:
+        raise bank_is_gone(folder)
+    return identity
+
+
+def require_owner(folder: Path) -> None:
+    """Raise NotOwner if this process would create files that the folder's owner cannot open."""
+    if (owner := _owner_of(folder)) not in (None, os.geteuid()):
+        raise NotOwner(
+            f"the bank in {folder} belongs to the user {_user_name(owner)}, and only that user may run it "
+            "(run this program as that user; root can also connect while the owner has it open with shared=True)"
+        )
+
+
+def _owner_of(folder: Path) -> int | None:
+    """Return None if any user may create the bank: the folder is missing, or root's and writable, as a volume is."""
+    with suppress(OSError):
+        return (folder / META).stat().st_uid
+    with suppress(OSError):
+        owner = folder.stat().st_uid
+        return None if owner == ROOT and os.access(folder, os.W_OK, effective_ids=True) else owner
+    return None
+
+
+def _user_name(user: int) -> str:
+    try:
+        return pwd.getpwuid(user).pw_name
+    except KeyError:
+        return str(user)
+
+
+def is_claimed(folder: Path) -> bool:
+    """Return whether a server hosts the folder, or waits to do so."""
+    # A child that was forked in between would keep the shared lock, and no server could claim the folder.
+    with forks.guard, suppress(OSError), open(folder / SERVER, "rb") as file:
+        try:
+            lock_file(file.fileno(), shared=True)
+        except BlockingIOError:
+            return True
+    return False
+
+
+def pid_in(path: Path) -> str:
+    """Return the pid that the holder of a lock has written into its file."""
+    with suppress(OSError), open(path, "rb") as file:
+        return file.read(32).decode(errors="replace").strip() or "unknown"
+    return "unknown"
+
+
+def keep_running(folder: Path) -> str:
+    """Return the advice for a bank that may be slow to start."""
+    return f"if the bank takes long to start, keep it running with `bankd serve {shlex.quote(str(folder))} --shared`"
+
+
+def without_socket(folder: Path, lock_name: str) -> DataDirLocked:
+    return DataDirLocked(
+        f"the data directory {folder} is in use by the process with pid {pid_in(folder / lock_name)}, which is still "
+        f"starting the bank or does not share it (open it with shared=True in every process; {keep_running(folder)})"
+    )
+
+
+def bank_is_gone(folder: Path) -> DataDirForeign:
+    return DataDirForeign(
+        f"the bank that this process has opened is no longer in {folder}: the folder was deleted, moved or replaced "
+        "(put it back, or open the folder again to use what is there now)"
+    )

@@ -1,0 +1,132 @@
+"""Host a shared folder in a process of its own: `bankd serve FOLDER --shared`.
+
+The server claims the folder (hosting.py), and connects to the present host, which then notices the claim and closes.
+The other processes wait until the server listens. When the server ends, one of them takes over again.
+"""
+
+import logging
+import os
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import attrs
+import trio
+
+from bankd.client.options import TIMEOUT_S
+from bankd.config import Config
+from bankd.embedded.folder_socket import FolderListener, also_listening, dial
+from bankd.embedded.hosting import pid_in, require_owner
+from bankd.embedded.run import settle
+from bankd.errors import ConfigInvalid, DataDirLocked, DataDirUnusable
+from bankd.file_errors import explain
+from bankd.node.driver.node import Node
+from bankd.node.io.environment import Environment
+from bankd.os_files import lock_file
+from bankd.snapshot.start import Opened
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.file_names import LOCK, SERVER
+from bankd.storage.files.lock import OsLock
+
+log = logging.getLogger("bankd.embedded")
+
+POLL_S: Final = 0.02  # between two tries to get a lock
+CLAIM_TRIES: Final = 50  # Other processes lock SERVER for a moment to see whether it is claimed.
+
+ReadDisk = Callable[[Callable[[], Opened], trio.Event], Awaitable[Opened | None]]
+
+
+def require_shareable(config: Config) -> None:
+    """Raise NodeError if the processes that share a folder could not use this server, or take over from it."""
+    require_owner(Path(config.node.data_dir))
+    given = {"auth.tokens": config.auth.tokens, "tls.certificate": config.tls.certificate}
+    if keys := [key for key, value in (given | {"cluster.join": config.cluster.join}).items() if value]:
+        advice = "leave out --shared, and open the bank by its URL"
+        raise ConfigInvalid([f"{key}: --shared is for a single node without tokens or TLS ({advice})" for key in keys])
+
+
+async def serve_shared(
+    serve: Callable[..., Awaitable[None]], config: Config, environment: Environment, shutdown: trio.Event
+) -> None:
+    """Run `serve`, which takes the arguments of `node.serve.serve`, as the host of the folder."""
+    folder, ready = Path(config.node.data_dir), trio.Event()
+
+    async def open_socket(node: Node) -> None:
+        await settle(node, environment.wall_ns)
+        ready.set()
+
+    with _claiming(folder), closing(FolderListener(folder, ready)) as listener:
+        shared = attrs.evolve(
+            also_listening(environment, listener),
+            disk=_HandoverDisk(config.limits.drain_timeout_s),
+            read_disk=partial(_read_single_node, environment.read_disk),
+        )
+        async with trio.open_nursery() as nursery:
+            await serve(config, shared, shutdown, on_started=lambda node: nursery.start_soon(open_socket, node))
+            nursery.cancel_scope.cancel()
+
+
+@contextmanager
+def _claiming(folder: Path) -> Iterator[None]:
+    try:
+        descriptor = os.open(folder / SERVER, os.O_RDWR | os.O_CREAT, 0o600)
+    except OSError as error:
+        raise DataDirUnusable(f"{folder / SERVER} cannot be opened: {explain(error)}") from error
+    try:
+        for _ in range(CLAIM_TRIES):
+            with suppress(BlockingIOError):
+                lock_file(descriptor)
+                break
+            time.sleep(POLL_S)
+        else:
+            pid = pid_in(folder / SERVER)
+            raise DataDirLocked(f"the data directory {folder} is served by the process with pid {pid}: stop that one")
+        with suppress(OSError):  # The pid is only for messages, and the disk may be full.
+            os.ftruncate(descriptor, 0)
+            os.write(descriptor, f"{os.getpid()}\n".encode())
+        yield
+    finally:
+        os.close(descriptor)
+
+
+class _HandoverDisk(OsDisk):
+    """The real disk, which asks the holder of the lock to hand over. A host gets `drain_timeout_s` to close."""
+
+    def __init__(self, drain_timeout_s: float) -> None:
+        super().__init__()
+        self._drain_timeout_s = drain_timeout_s
+
+    def lock(self, directory: Path) -> OsLock:
+        began, has_asked = time.monotonic(), False
+        while True:
+            with suppress(DataDirLocked):
+                return super().lock(directory)
+            pid = pid_in(directory / LOCK)
+            if time.monotonic() - began > TIMEOUT_S + (self._drain_timeout_s if has_asked else 0.0):
+                why = "has not handed it over" if has_asked else "is still starting the bank or does not share it"
+                raise DataDirLocked(
+                    f"the data directory {directory} is in use by the process with pid {pid}, which {why} "
+                    "(try again, or end that process)"
+                )
+            with suppress(OSError):
+                if not has_asked and (connection := dial(directory)) is not None:
+                    connection.close()
+                    has_asked = True
+                    log.info("handover_requested pid=%s", pid)
+            time.sleep(POLL_S)
+
+
+async def _read_single_node(read_disk: ReadDisk, open_disk: Callable[[], Opened], stop: trio.Event) -> Opened | None:
+    opened = await read_disk(open_disk, stop)
+    if opened is not None and opened.addresses.keys() != {opened.identity.node_id}:
+        opened.close()
+        raise ConfigInvalid(
+            [
+                f"{opened.data_dir.path_text} is a node of a cluster with other nodes, and --shared is for a single "
+                "node (leave out --shared, and open the cluster by its URL)"
+            ]
+        )
+    return opened

@@ -1,0 +1,282 @@
+"""A shared folder whose users are all in this process. Each `open_bank` competes for the lock as a process would."""
+
+import os
+import shutil
+import socket
+import stat
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import anyio
+import pytest
+
+from bankd.embedded import environment, folder_socket, hosting, open_bank, open_bank_async, shared
+from bankd.errors import DataDirLocked, OutcomeUnknown, Unavailable
+from bankd.node.io.sender import FrameSender
+from bankd.storage.files.lock import OsLock
+from tests.embedded.test_open_bank import balances, fail_syncs, free_address, on_both_loops
+
+
+def share(folder, **options):
+    return open_bank(folder, shared=True, **{"timeout_s": 30, **options})
+
+
+def wait_until(is_reached):
+    give_up_at = time.monotonic() + 30
+    while not is_reached():
+        assert time.monotonic() < give_up_at
+        time.sleep(0.005)
+
+
+@contextmanager
+def unanswered_transfer(host, guest, monkeypatch):
+    """Let the host pay for the guest without answering, and close the host after the block. Yield the call's future."""
+    guest.get_balance("ann")
+    with ThreadPoolExecutor() as threads, monkeypatch.context() as patch:
+        lost = threading.Event()
+        patch.setattr(FrameSender, "push", lambda *_, **__: lost.set())
+        paying = threads.submit(guest.transfer, "ann", "bob", 7, tx_id="in doubt")
+        assert lost.wait(30)
+        yield paying
+        host.close()
+
+
+# Sharing and taking over
+
+
+def test_bank_outlives_its_hosts_and_the_last_one_leaves_no_socket(folder):
+    with ExitStack() as stack:
+        banks = [stack.enter_context(share(folder)) for _ in range(3)]
+        assert stat.S_IMODE((folder / "SOCKET").stat().st_mode) == 0o600
+        while banks:
+            for bank in reversed(banks):  # The last one is the next host.
+                bank.transfer("ann", "bob", 1)
+            banks.pop(0 if len(banks) == 3 else -1).close()
+    assert not (folder / "SOCKET").exists()
+    with open_bank(folder) as bank:
+        assert balances(bank) == {"ann": 94, "bob": 6}
+
+
+def test_closed_bank_does_not_take_over(folder):
+    with share(folder) as bank:
+        watch = bank.watch(after=0)
+        next(watch)
+    with pytest.raises(Unavailable, match="is closed"):
+        list(watch)
+    OsLock(folder).close()
+
+
+def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypatch):
+    with share(folder) as host, share(folder) as guest:
+        with unanswered_transfer(host, guest, monkeypatch) as paying:
+            pass
+        assert paying.result().amount == 7
+        assert balances(guest) == {"ann": 93, "bob": 7}
+
+
+def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
+    with share(folder) as bank:
+        with monkeypatch.context() as patch:
+            fail_syncs(patch)
+            with pytest.raises(OutcomeUnknown, match="Input/output error"):
+                bank.transfer("ann", "bob", 1, tx_id="again")
+        monkeypatch.setattr(shared, "FAILURE_KEPT_S", 0.0)
+        wait_until(lambda: bank.try_transfer("ann", "bob", 1, tx_id="again").error is None)
+        assert balances(bank) == {"ann": 99, "bob": 1}
+
+
+@on_both_loops
+def test_async_guest_takes_over_while_its_tasks_pay(backend, folder):
+    async def main():
+        async with open_bank_async(folder, shared=True) as host, open_bank_async(folder, shared=True) as guest:
+            async with anyio.create_task_group() as tasks:
+                for number in range(40):
+                    tasks.start_soon(guest.transfer, "ann", "bob", 1)
+                    if number == 20:
+                        tasks.start_soon(host.aclose)
+                    await anyio.sleep(0.001)
+            return (await guest.get_balance("bob")).balance
+
+    assert anyio.run(main, backend=backend) == 40
+    OsLock(folder).close()
+
+
+@on_both_loops
+def test_async_opening_that_is_cancelled_while_it_waits_never_takes_the_folder(backend, folder, monkeypatch):
+    ended, real = threading.Event(), shared.SharedNode.wait_ready
+
+    def wait_ready(node):
+        try:
+            real(node)
+        finally:
+            ended.set()
+
+    async def main():
+        with anyio.move_on_after(0.1):
+            await open_bank_async(folder, shared=True, timeout_s=60).open()
+
+    monkeypatch.setattr(shared.SharedNode, "wait_ready", wait_ready)
+    with open_bank(folder):
+        anyio.run(main, backend=backend)
+    assert ended.wait(30)
+    OsLock(folder).close()
+
+
+def test_guest_never_dials_the_port_of_a_host(folder):
+    """Another bank that listens there later has the same cluster id, so nothing else would tell them apart."""
+    address = free_address()
+    with share(folder, listen=address) as host, share(folder) as guest:
+        guest.transfer("ann", "bob", 1)
+        assert guest._driver.known_addresses() == (guest._node.address,)
+        host.close()
+        with open_bank(":memory:", listen=address):
+            assert guest.cluster.node_status(endpoint=address).accounts >= 2
+            assert balances(guest) == {"ann": 99, "bob": 1}
+
+
+# A folder that changes under its clients
+
+
+@pytest.mark.parametrize("then", ["nothing", "closed bank", "running bank"])
+def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, folder, monkeypatch):
+    with share(folder) as host, share(folder) as guest, ExitStack() as stack:
+        guest.get_balance("ann")
+        host.close()
+        shutil.rmtree(folder)
+        if then != "nothing":
+            new = stack.enter_context(share(folder))
+            new.create_account("ann", initial_balance=5)
+            new.create_account("bob")
+        if then == "closed bank":
+            new.close()
+        for _ in range(2):
+            with pytest.raises(Unavailable, match="deleted, moved or replaced") as raised:
+                guest.transfer("ann", "bob", 1)
+            assert (raised.value.reason, raised.value.retryable) == ("DATA_DIR_FOREIGN", False)
+        assert folder.exists() == (then != "nothing")
+
+
+def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeypatch):
+    with share(folder) as host, share(folder) as guest:
+        with unanswered_transfer(host, guest, monkeypatch) as paying:
+            folder.rename(folder.with_name("moved"))
+        with pytest.raises(OutcomeUnknown, match="deleted, moved or replaced") as raised:
+            paying.result()
+        assert raised.value.tx_id == "in doubt"
+    with open_bank(folder.with_name("moved")) as bank:
+        assert balances(bank) == {"ann": 93, "bob": 7}
+
+
+def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, monkeypatch):
+    def start(thread):
+        raise RuntimeError("can't start new thread")
+
+    with share(folder) as host, share(folder) as guest:
+        host.close()
+        with monkeypatch.context() as patch:
+            patch.setattr(threading.Thread, "start", start)
+            with pytest.raises(Unavailable, match=r"cannot take over .*new thread"):
+                guest.transfer("ann", "bob", 1, timeout_s=0.2)
+        assert balances(guest) == {"ann": 100, "bob": 0}
+
+
+def test_call_that_begins_a_takeover_waits_until_the_node_is_ready(folder):
+    with share(folder) as host, share(folder) as guest:
+        host.transfer("ann", "bob", 1)
+        host.close()
+        assert guest.cluster.node_status().role == "leader"
+
+
+def test_socket_that_is_deleted_under_its_host_is_made_again(folder, monkeypatch):
+    monkeypatch.setattr(folder_socket, "CHECK_S", 0.02)
+    with share(folder):
+        (folder / "SOCKET").unlink()
+        with share(folder) as guest:
+            assert guest.get_balance("ann").balance == 100
+
+
+@pytest.mark.parametrize("has_bank", [True, False])
+def test_socket_of_a_crashed_host_is_replaced(has_bank, folder, monkeypatch):
+    if not has_bank:
+        shutil.rmtree(folder)
+        folder.mkdir()
+    monkeypatch.chdir(folder)
+    with socket.socket(socket.AF_UNIX) as crashed:
+        crashed.bind("SOCKET")
+    with share(folder), share(folder) as guest:
+        assert len(balances(guest)) == (2 if has_bank else 0)
+
+
+@pytest.mark.parametrize("descriptors", [folder_socket.DESCRIPTORS, "/as/on/macos"])
+def test_path_may_be_longer_than_the_address_of_a_socket(descriptors, tmp_path, monkeypatch):
+    monkeypatch.setattr(folder_socket, "DESCRIPTORS", descriptors)
+    folder = tmp_path / ("ä" * 100) / ("b" * 200)
+    with share(folder) as host, share(folder) as guest:
+        host.create_account("ann")
+        assert balances(guest) == {"ann": 0}
+        assert (folder / "SOCKET").is_socket()
+
+
+def test_bank_serves_its_own_process_where_no_socket_can_be_made(folder, caplog):
+    (folder / "SOCKET").mkdir()
+    with share(folder) as bank:
+        assert bank.get_balance("ann").balance == 100
+    assert "socket_unusable" in caplog.text
+
+
+# Hosts that do not answer
+
+
+def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
+    with open_bank(folder), pytest.raises(DataDirLocked, match=f"pid {os.getpid()}, .*shared=True"):
+        share(folder, timeout_s=0.1)
+    with share(folder), pytest.raises(DataDirLocked, match=f"pid {os.getpid()} .*shared=True"):
+        open_bank(folder)
+
+
+def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
+    with share(folder) as host, share(folder) as guest, ThreadPoolExecutor() as threads:
+        host.close()
+        with open_bank(folder):
+            opening, paying = threads.submit(share, folder), threads.submit(guest.transfer, "ann", "bob", 1)
+            wait_until(lambda: guest._node.explain_silence().reason == "DATA_DIR_LOCKED")
+            with pytest.raises(Unavailable, match=f"pid {os.getpid()}, ") as raised:
+                guest.transfer("ann", "bob", 2, timeout_s=0.3)
+            assert (raised.value.reason, raised.value.retryable) == ("DATA_DIR_LOCKED", True)
+        paying.result()
+        with opening.result() as late:
+            assert balances(late) == {"ann": 99, "bob": 1}
+
+
+def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder, monkeypatch):
+    reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.open
+
+    def open_slowly(disk, path):
+        reading.set()
+        may_read.wait()
+        return real(disk, path)
+
+    with share(folder) as host, share(folder) as next_host, share(folder) as guest, ExitStack() as stack:
+        host.close()
+        stack.callback(may_read.set)
+        monkeypatch.setattr(hosting.HostDisk, "open", open_slowly)
+        wait_until(lambda: next_host.try_transfer("ann", "bob", 1, timeout_s=0.05).error and reading.is_set())
+        for bank in (next_host, guest):
+            wait_until(lambda: "starting" in str(bank.try_transfer("ann", "bob", 1, timeout_s=0.2).error))  # noqa: B023
+            with pytest.raises(Unavailable, match=f"still starting .*`bankd serve {folder} --shared`"):
+                bank.transfer("ann", "bob", 1, timeout_s=0.1)
+        may_read.set()
+        assert balances(guest) == {"ann": 100, "bob": 0}
+
+
+# Arguments
+
+
+def test_memory_cannot_be_shared_and_a_url_always_is(folder):
+    with pytest.raises(ValueError, match="cannot share ':memory:'"):
+        share(":memory:")
+    address = free_address()
+    with open_bank(folder, listen=address), share(f"bank://{address}") as remote:
+        assert remote.get_balance("ann").balance == 100
