@@ -11,7 +11,7 @@ import attrs
 from bankctl.command_context import HISTORY_S
 from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
-from bankctl.parsing.operator_table import OPERATOR_COMMANDS, REMOTE
+from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
 from bankctl.parsing.transaction_table import (
     ACCOUNT,
     ADD_CURRENCY,
@@ -172,6 +172,8 @@ Workbooks need the extra bank-cluster[xlsx], and Parquet files bank-cluster[parq
 An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
 --run february. A file that was edited is a new batch, and pays all its rows: send refused or corrected rows in a file of their own.
+
+Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid before is refused.
 
 Computed ids begin with --id-prefix. A file that was begun without a prefix keeps its ids. **With another prefix, or without the one that it was sent
 with, a file is a new batch.**
@@ -338,12 +340,17 @@ COMMANDS: Final = (
     ),
     Command(
         ("batch",), "send the transfers of a file", "bankctl.commands.batch:batch",
-        ("batch payments.csv", "batch - --format jsonl -o csv < payments.jsonl"),
+        ("batch payments.csv --confirm", "batch - --format jsonl -o csv < payments.jsonl"),
         (FILE,),
         (
             *FILE_FLAGS,
             Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
             Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
+            *CONFIRMING,
+            Flag("--expect-total", "refuse a file with another total, such as 3900.00; for several currencies repeat it, as in '1630 JPY'", "AMOUNT", collect=tuple),
+            Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
+            Flag("--refuse-lookalikes", "refuse a file if a row looks like a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
+            Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

@@ -5,13 +5,13 @@ is named.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Change, Hold, Transfer
 from bankd.core.ledger.validation import ids_well_formed
-from bankd.errors import AccountNotFound, BankError
+from bankd.errors import AccountNotFound, BankError, NotATransfer
 from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
 
 ONE_BY_ONE_MAX: Final = 16  # more are asked for side by side, which takes trio and its 0.1 s to load
@@ -126,6 +126,12 @@ class Lookups:
     def transfers(self, tx_ids: Collection[str], *, at_least: int | None = None) -> Mapping[str, Transfer]:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
+
+    def payment(self, tx_id: str) -> Transfer | None:
+        """The transfer or the capture with this id. None also if the id is that of a row of another kind."""
+        with suppress(NotATransfer):
+            return self.transfers([tx_id]).get(tx_id)
+        return None
 
     def hold(self, hold_id: str, *, at_least: int) -> Hold | None:
         """The hold with this id, as of this index or later."""

@@ -126,6 +126,15 @@ def word_of(result: Result, *, is_repeated: bool) -> str:
     return f"{'already ' if is_repeated else ''}{refused_words(result.reason)}"
 
 
+def kind_of(result: Result) -> str:
+    """Return the outcome of a dry run in a few words that are counted."""
+    if result.reason is None:
+        return "would be an id conflict"
+    if result.repeated:
+        return "already paid" if result.ok else f"already {refused_words(result.reason)}"
+    return "would be committed" if result.ok else f"would be {refused_words(result.reason)}"
+
+
 def line_of(row: Row) -> str:
     outcome = row["error"] if row["index"] is None else f"{outcome_of(row)}  index {row['index']}"
     amount = money_in(int(str(row["amount"])), row)

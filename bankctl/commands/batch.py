@@ -1,16 +1,18 @@
 """`batch`: many transfers from a file, one result line each.
 
-All rows are checked first. Then the ledger is asked what the `plan` must know, and the rows are sent. Sending the same
-file again continues where it stopped, because every row keeps its id. The exit code is that of the worst row.
+All rows are checked first. Then the ledger is asked what the `plan` must know, the `guard` checks the file as a whole,
+and the rows are sent. Sending the same file again continues where it stopped, because every row keeps its id. The exit
+code is that of the worst row.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Unpack
 
 import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, EitherPrefix, refuse_ignored_columns
+from bankctl.batch.guard.checks import Wishes, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
@@ -22,9 +24,11 @@ from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
+from bankctl.commands import dry_run as dry
+from bankctl.confirmation import wants_confirmation
 from bankctl.errors import CommandFailed, Reached, usage
 from bankctl.lookups import Lookups
-from bankctl.printing.output import Listing
+from bankctl.printing.output import Listing, Printer
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Exit, Unavailable
 from bankd.shell import shell_word
@@ -37,6 +41,12 @@ def batch(
     file: str,
     from_: str | None,
     run: str | None,
+    expect_rows: int | None,
+    expect_total: Sequence[str],
+    refuse_lookalikes: bool,
+    allow_lookalikes: bool,
+    confirm: bool | None,
+    yes: bool,
     dry_run: bool,
     read: ReadMode,
     **flags: Unpack[FileFlags],
@@ -57,15 +67,11 @@ def batch(
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
-        names_ids = any(payment.tx_id for payment in payments)
-        names_no_ids = any(not payment.tx_id for payment in payments)
-        if run and payments and not names_no_ids:
+        if run and payments and all(payment.tx_id for payment in payments):
             raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
         if run and len(f"{context.id_prefix}{run}".encode()) > NAMES_BYTES_MAX:
             raise usage(f"the id prefix and --run together may have {NAMES_BYTES_MAX} bytes", "choose a shorter run")
         if dry_run:
-            from bankctl.commands import dry_run as dry  # the ledger, which a real batch does without
-
             as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
             # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
             plan = plan_with(Lookups(context, at_least=as_of.index))
@@ -73,15 +79,29 @@ def batch(
             prepared = prepare(context, plan_with, payments, run)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
+    confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
+    wishes = Wishes(expect_rows, expect_total, run, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.dry_run(context, plan, as_of, names_ids=names_ids)
+        return dry.dry_run(context, source, plan, as_of, check(context, plan, wishes, as_of.index))
+    if prepared.failure is None:
+        verdict = check(context, prepared.plan, wishes, prepared.last_index)
+        verdict.warn(context)
+        verdict.enforce()
+        if confirms:
+            dry.confirm_batch(context, source, prepared.plan, prepared.last_index)
+            prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
+    return send(context, file, prepared, run)
+
+
+def send(context: CommandContext, file: str, prepared: Prepared, run: str | None) -> Exit:
     plan = prepared.plan
     tally = Tally(context, file, plan.step_count, how_to_go_on(run, context.id_prefix), size=plan.size)
     sending = Sending(context, prepared, tally)
     context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of, is_wide=plan.is_wide))
     code = tally.finish()
-    for note in (*sending.sums.lines(), *advices(sending, names_ids=names_ids, names_no_ids=names_no_ids)):
+    for note in sending.sums.lines():
         context.printer.note(note)
+    advise(context.printer, sending, plan.payments)
     return code
 
 
@@ -128,23 +148,26 @@ def how_to_go_on(run: str | None, id_prefix: str) -> str:
     return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
 
 
-def advices(sending: Sending, *, names_ids: bool, names_no_ids: bool) -> Iterator[str]:
-    """Notes for users who expected money to move. No advice may lead to a second payment of a row.
+def advise(printer: Printer, sending: Sending, payments: Sequence[Payment]) -> None:
+    """Tell users who expected money to move what to do. No advice may lead to a second payment of a row.
 
     A new run pays every row. So it is proposed only where all rows were paid before, or all were refused.
     """
+    names_ids, names_no_ids = any(row.tx_id for row in payments), not all(row.tx_id for row in payments)
     new_run = "name a new run with --run NAME" if names_no_ids else ""
     all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
     if sending.needs_upgrade:
-        yield "note: transactions, value dates and labels need cluster version 7 (see bankctl cluster upgrade --help)"
+        needs = "transactions, value dates and labels need cluster version 7"
+        printer.note(f"note: {needs} (see bankctl cluster upgrade --help)")
     elif sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
-        yield f"warning: nothing was paid now: these payments were made on {day} (to pay them again, {all_again})"
+        printer.warn(f"nothing was paid now: these payments were made on {day} (to pay them again, {all_again})")
     elif sending.refused == sending.steps > 0:
-        yield f"note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, {all_again})"  # noqa: E501
+        how = f"to try again, unless they were paid since, {all_again}"
+        printer.note(f"note: no row was paid, and refused rows stay refused ({how})")
     elif sending.refused:
         own_file = "send them alone, in a file of their own" if names_no_ids else ""
         these_again = " and ".join(filter(None, (own_file, "give them new ids" if names_ids else "")))
-        yield f"note: refused rows stay refused (to try them again, {these_again})"
+        printer.note(f"note: refused rows stay refused (to try them again, {these_again})")
         if names_no_ids:
-            yield "note: if this file is edited, all its rows are paid again"
+            printer.note("note: if this file is edited, all its rows are paid again")

@@ -5,20 +5,23 @@ brought. A node that is too old for that is asked for the balances and the ids, 
 """
 
 import math
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Final, cast
 
 import attrs
 
+from bankctl.batch.guard.checks import Verdict
+from bankctl.batch.guard.summary import summary_of
 from bankctl.batch.plan import Plan
-from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, Sums, rows_of, transfers_of
+from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, kind_of, rows_of, transfers_of
+from bankctl.batch.source.table import Source
 from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
+from bankctl.confirmation import ask_user
 from bankctl.errors import exit_code, refusal
 from bankctl.lookups import Lookups
-from bankctl.outcomes import outcome, refused_words
+from bankctl.outcomes import outcome
 from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old, money_in
 from bankctl.printing.output import Listing, Record
 from bankd.client import DryRunResult, Transfer, TransferRequest
@@ -26,7 +29,7 @@ from bankd.client.results import read_name, rfc3339
 from bankd.core.columns import OPTIONAL
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, Exit, IdConflict
-from bankd.types import AtLeast, Linearizable, LogIndex, ReadMode, Reason
+from bankd.types import LINEARIZABLE, AtLeast, Linearizable, LogIndex, ReadMode, Reason
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
 ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
@@ -51,21 +54,19 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
-def dry_run(context: CommandContext, plan: Plan, as_of: AsOf, *, names_ids: bool) -> Exit:
-    """Return what the batch would end with. `names_ids`: whether the file has ids of its own."""
-    decided = decide(context, plan, as_of.index, names_ids=names_ids)
+def dry_run(context: CommandContext, source: Source, plan: Plan, as_of: AsOf, verdict: Verdict) -> Exit:
+    """Return or raise what the batch would end with."""
+    decided = decide(context, plan, as_of.index)
     results = cast("Sequence[Result]", decided.results)
-    counts, sums = Counter[str](), Sums()
+    ledger = Lookups(context, at_least=as_of.index)
+    summary = summary_of(source, plan, results, ledger) if context.printer.takes_notes else []
 
     def rows() -> Iterator[Row]:
         for step, result in zip(plan.steps(), results, strict=True):
-            counts[kind := kind_of(result)] += 1
-            if plan.is_wide:
-                sums.add(step, kind)
             new = {} if result.repeated else {"index": None, "time": None}
             shown = rows_of(step, result, {}, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
-                yield from [{**row, **new, "words": kind} for row in shown]
+                yield from [{**row, **new, "words": kind_of(result)} for row in shown]
                 continue
             for row, transfer in zip(shown, transfers_of(step, result), strict=True):
                 yield {**row, **new, "words": words_of(result, transfer, row)}
@@ -73,10 +74,20 @@ def dry_run(context: CommandContext, plan: Plan, as_of: AsOf, *, names_ids: bool
     context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
     context.printer.flush()
     warn_of(context, as_of, decided.last_index, is_denied=decided.denied)
-    found = ", ".join(f"{count} {kind}" for kind, count in counts.items())
-    for note in (f"{plan.size}: {found or 'nothing to do'}", *sums.lines()):
-        context.printer.note(note)
+    verdict.warn(context)
+    for line in summary:
+        context.printer.note(line)
+    verdict.enforce()
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
+
+
+def confirm_batch(context: CommandContext, source: Source, plan: Plan, index: int) -> None:
+    """Show the summary of a dry run, and return if the user agrees. Raises CommandFailed and BankError."""
+    decided = decide(context, plan, index)
+    results = cast("Sequence[Result]", decided.results)
+    if not all(result.repeated for result in results):  # Otherwise nothing can move.
+        warn_of(context, AsOf(index, LINEARIZABLE), decided.last_index, is_denied=decided.denied)
+        ask_user(context, *summary_of(source, plan, results, Lookups(context)))
 
 
 def head_of(as_of: AsOf) -> Record:
@@ -94,7 +105,7 @@ def warn_of(context: CommandContext, as_of: AsOf, last_index: int, *, is_denied:
         context.printer.warn(DENIED)
 
 
-def decide(context: CommandContext, plan: Plan, index: int, *, names_ids: bool) -> DryRunResult:
+def decide(context: CommandContext, plan: Plan, index: int) -> DryRunResult:
     """Return the result of each step, as of this log index. Raises BankError and CommandFailed."""
     if not plan.requests:
         return DryRunResult((), index, index)
@@ -105,6 +116,7 @@ def decide(context: CommandContext, plan: Plan, index: int, *, names_ids: bool) 
     except BankError as error:
         if error.reason != "PROGRAM_TOO_OLD" or plan.needs_transactions:
             raise
+    names_ids = any(payment.tx_id for payment in plan.payments)
     return DryRunResult(tuple(decide_here(context, plan.requests, index, names_ids=names_ids)), index, index)
 
 
@@ -156,15 +168,6 @@ def line_of(row: Row) -> str:
     amount = money_in(int(str(row["amount"])), row)
     group = f"  transaction {row['group']}" if row["group"] else ""
     return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {row['words']}  id {row['tx_id']}{group}"
-
-
-def kind_of(result: Result) -> str:
-    """Return the outcome in a few words that are counted."""
-    if result.reason is None:
-        return "would be an id conflict"
-    if result.repeated:
-        return "already paid" if result.ok else f"already {refused_words(result.reason)}"
-    return "would be committed" if result.ok else f"would be {refused_words(result.reason)}"
 
 
 def words_of(result: Result, transfer: Transfer, row: Row) -> str:

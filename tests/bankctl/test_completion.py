@@ -60,7 +60,7 @@ TOP = [
         (["version", "--col"], ["--color"]),
         (["--ti"], ["--timeout"]),
         (["batch", ""], [":files"]),
-        (["batch", "--format", ""], ["csv", "jsonl", "parquet"]),
+        (["batch", "--format", ""], ["csv", "jsonl", "parquet", "xlsx"]),
         (["transfer", "a", "b", "1", "--tx"], ["--tx-id"]),
         (["nonsense", ""], TOP),
         ([], TOP),

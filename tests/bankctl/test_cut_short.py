@@ -115,7 +115,7 @@ def test_a_full_stderr_stops_no_payment(server):
 
 @pytest.mark.parametrize("flag", ["-q", "-o json"])
 def test_a_lost_cluster_is_reported_also_where_notes_are_not(ask, server, flag):
-    server.script(*[Answer()] * 4, GONE)  # the currencies, the id of 0.1.0, the last index, and the first chunk
+    server.script(*[Answer()] * 5, GONE)  # the currencies, the id of 0.1.0, the last index, look-alikes, a chunk
     ran = ask(f"{SEND} {flag}", stdin=PAYMENTS)
     assert ran.exit is Exit.UNAVAILABLE
     said = f"another cluster answers; 5 rows: 2 committed, 2 wrong cluster, 1 not sent {SEND_AGAIN}"
@@ -155,7 +155,7 @@ def test_a_change_of_members_that_has_begun_does_not_say_that_nothing_was_change
 
 @pytest.mark.parametrize(
     ("number", "words", "content", "answered"),
-    [(signal.SIGTERM, ["batch"], PAYMENTS, 3), (signal.SIGHUP, ["account", "import"], b"account\na\n", 1)],
+    [(signal.SIGTERM, ["batch"], PAYMENTS, 4), (signal.SIGHUP, ["account", "import"], b"account\na\n", 1)],
 )
 def test_a_signal_is_reported_and_then_ends_the_process(server, tmp_path, number, words, content, answered):
     file = tmp_path / "rows.csv"

@@ -170,6 +170,12 @@ EFFECTS = {
     "batch pay.csv [--units minor]": "whole number of minor units",
     "batch pay.csv [--sheet May]": "not a workbook",
     "batch memo.csv [--column memo=reference]": "reference rent",
+    "batch pay.csv [--confirm]": "asks for",
+    "batch pay.csv --confirm [--yes]": "asks for",
+    "batch pay.csv [--expect-total 2.00]": "NOT_AS_EXPECTED",
+    "batch pay.csv [--expect-rows 2]": "NOT_AS_EXPECTED",
+    "batch pay.csv [--refuse-lookalikes]": "LOOKALIKES",
+    "batch pay.csv --refuse-lookalikes [--allow-lookalikes]": "LOOKALIKES",
     "batch pay.csv [--from bob]": "--from says",
     "batch pay.csv [--dry-run]": "sent [1]",
     "cluster health --timeout 9s [--wait]": "waiting for",
@@ -275,6 +281,8 @@ def observe(slept, monkeypatch):
             server.refilling = "a lost disk" if line.startswith("cluster health") else ""
             server.observers = (MeshMember("n4", "h4:1", "alive", "observer", 9, 1, 5000, 400),)
             server.bank.changes.append(MembershipReport(7, ("n1",), (), is_done=True))
+            if "lookalikes" in line:
+                server.bank.clock_ns = time.time_ns()
             server.bank.open_account("ann", 900)
             server.bank.open_account("bob", 0)
             for tx_id in ("first", "second"):

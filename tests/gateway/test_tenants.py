@@ -57,6 +57,19 @@ def test_it_watches_only_its_own_accounts(secured, port):
         assert (poor.client_tx_id, poor.HasField("available")) == ("x-poor", False)
 
 
+def test_batch_finds_its_lookalikes_in_the_history_of_its_own_account(secured):
+    environ = {"BANKCTL_ENDPOINTS": secured.node_address, "BANKCTL_CA": str(secured.ca), "BANKCTL_TOKEN": TENANT}
+    with client_of(secured, TOKENS[Role.ADMIN]) as bank:
+        paid = bank.transfer("acme:1", "x:1", 2)
+        bank.transfer("x:1", "acme:1", 2)
+    # With so many accounts, it tries the whole bank first.
+    others = "".join(f"acme:new{number},acme:1,1.00\nacme:1,x:new{number},1.00\n" for number in range(9))
+    line = "batch - --format csv --id-prefix acme- --dry-run --refuse-lookalikes"
+    ran = bankctl(*line.split(), environ=environ, stdin=f"from,to,amount\nacme:1,x:1,0.02\n{others}".encode())
+    assert (ran.exit, paid.tx_id in ran.err, "incomplete" in ran.err) == (Exit.USAGE, True, False), ran
+    assert "7.77" not in ran.out + ran.err
+
+
 def test_it_gets_no_metrics_of_the_gateway(secured):
     assert [get(secured, path, TENANT)[0] for path in ("/livez", "/readyz", "/metrics")] == [200, 200, 403]
 

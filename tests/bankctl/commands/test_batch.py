@@ -13,11 +13,18 @@ from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.lookups import ONE_BY_ONE_MAX
 from bankctl.printing.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.core.ledger.commands import SubmitTransfers
+from bankd.core.versions import REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import AccountId, TxId
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 
 GOOD = b"from,to,amount,tx_id\nacct1,acct2,2.00,\nacct1,acct2,3.00,own\n"
+
+
+@pytest.fixture(autouse=True)
+def _node_with_history(server):
+    """Otherwise each batch warns that it cannot look for look-alikes."""
+    server.reads = REVERSALS_SINCE
 
 
 def test_every_row_gets_one_line_and_the_worst_gives_the_code(ask, tmp_path):
@@ -231,7 +238,7 @@ def test_rows_are_sent_in_chunks_and_in_order(ask, server):
     assert [json.loads(line)["row"] for line in ran.lines] == [str(row) for row in range(1, CHUNK_ROWS * 2 + 2)]
 
 
-LOOKED_UP = [Answer()] * 3  # the first and the last id with a space in front, and the last index of the log
+LOOKED_UP = [Answer()] * 4  # the first and the last id with a space in front, the last index, and the look-alikes
 
 
 def test_a_lost_answer_is_asked_for_again_under_the_same_ids(ask, server):
@@ -269,7 +276,7 @@ def test_a_cluster_that_says_no_is_not_asked_for_the_rest(ask, server):
 def test_progress_is_shown_on_a_terminal_only(ask):
     on_terminal = ask("batch - --format csv", stdin=GOOD, terminal=True)
     assert "\r\x1b[K[" in on_terminal.err
-    assert ask("batch - --format csv -q", stdin=GOOD, terminal=True).err == ""
+    assert ask("batch - --format csv -q --run again", stdin=GOOD, terminal=True).err == ""
     assert "\r" not in ask("batch - --format csv", stdin=GOOD).err
 
 

@@ -54,7 +54,7 @@ def parquet(columns):
 )
 def test_amounts_of_each_type_give_the_ids_and_the_report_of_csv(ask, amounts, flags):
     file = parquet(PAIR | {"amount": amounts})
-    for options in ("--dry-run", "--dry-run -o json"):
+    for options in ("--dry-run -q", "--dry-run -o json"):
         assert ask(f"batch - {flags} {options}", stdin=file) == ask(f"batch - --format csv {options}", stdin=CSV)
     assert ask(f"batch - {flags}", stdin=file).err.startswith("2 rows: 1 committed, 1 refused: insufficient funds")
     assert ask("batch - --format csv", stdin=CSV).err.startswith("2 rows: 1 already paid, 1 already refused")

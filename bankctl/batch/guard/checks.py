@@ -1,0 +1,152 @@
+"""Check a whole file before it is sent: against the figures that its sender expects, and against recent payments.
+
+Look-alikes are a warning, because equal payments are often meant. They are a refusal if the user asks for that, or if
+the file was plainly paid before (`lookalikes`).
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from bankctl.batch.amounts import Amounts, is_sign_of
+from bankctl.batch.guard.lookalikes import Lookalikes
+from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
+from bankctl.batch.guard.summary import money, totals_of
+from bankctl.batch.layout import words
+from bankctl.batch.plan import Plan
+from bankctl.batch.report import DAY_CHARS
+from bankctl.command_context import CommandContext
+from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.lookups import Lookups
+from bankd.client.results import rfc3339
+from bankd.errors import Code, Exit
+from bankd.types import Currency
+
+PATIENCE_S: Final = 1.0  # Nobody minds this before a question, or for a small file.
+MANY_ROWS: Final = 1000  # For a larger file, the check keeps to its share of the time.
+SHOWN_MAX: Final = 3  # ids or days in one sentence
+PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
+
+
+@attrs.frozen
+class Wishes:
+    """What the flags say. `totals` are amounts as they were typed, each with its currency if there are several."""
+
+    rows: int | None
+    totals: Sequence[str]
+    run: str | None
+    refuses_lookalikes: bool
+    allows_lookalikes: bool
+    confirms: bool
+
+
+@attrs.frozen
+class Verdict:
+    """`details` are for -v."""
+
+    warnings: Sequence[str] = ()
+    details: Sequence[str] = ()
+    refusal: CommandFailed | None = None
+
+    def warn(self, context: CommandContext) -> None:
+        for sentence in self.warnings:
+            context.printer.warn(sentence)
+        for sentence in self.details:
+            context.printer.detail(sentence)
+
+    def enforce(self) -> None:
+        if self.refusal is not None:
+            raise self.refusal
+
+
+def check(context: CommandContext, plan: Plan, wishes: Wishes, index: int) -> Verdict:
+    """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed."""
+    if differences := [*unexpected(plan, wishes)]:
+        return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
+    if not plan.requests:
+        return Verdict()
+    is_strict = wishes.refuses_lookalikes and not wishes.allows_lookalikes
+    recent, ledger = Recent(context, plan.requests, index), Lookups(context, at_least=index)
+    can_wait = wishes.confirms or len(plan.requests) < MANY_ROWS
+    recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
+    found = Lookalikes(plan, recent.found, ledger.payment)
+    warnings = [*filter(None, [describe(found), describe_unchecked(plan, found, recent, was_thorough=is_strict)])]
+    details = [
+        f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"
+        for row in (found.rows if context.printer.verbose else ())
+    ]
+    failed = None if wishes.allows_lookalikes else refuse_paid_file(found, wishes.run)
+    if failed is None and is_strict and warnings:
+        why = "some rows look like recent payments" if found.rows else "the check for look-alikes is incomplete"
+        failed = refusal("LOOKALIKES", why, "if you are sure that no row was paid, add --allow-lookalikes")
+    return Verdict(warnings, details, failed)
+
+
+def refusal(reason: str, message: str, advice: str) -> CommandFailed:
+    return CommandFailed(Failure(Exit.USAGE, Code.FAILED_PRECONDITION, reason, message, f"nothing was sent; {advice}"))
+
+
+def unexpected(plan: Plan, wishes: Wishes) -> Iterator[str]:
+    """Yield a sentence for each figure that differs. Raises CommandFailed (usage): a total cannot be understood."""
+    if wishes.rows not in (None, len(plan.payments)):
+        yield f"the file has {len(plan.payments)} rows, and --expect-rows says {wishes.rows}"
+    totals = totals_of(plan.payments) if wishes.totals else {}
+    stated = set[Currency]()
+    for text in wishes.totals:
+        try:
+            written = Amounts(lambda: ()).read(text)
+            named = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]
+            if len(named) > 1:  # The default currency may have no code to name it by.
+                named = [one for one in named if not one.code] or named
+            if len(named) > 1:
+                raise ValueError(f"{text} does not say which currency it is, as in '{written.number} {named[-1].code}'")
+            is_equal = bool(named) and written.minor_units(named[0]) == totals[named[0]]
+        except ValueError as error:
+            why = str(error).partition(", else add --decimal-mark")[0]  # That flag is about the file.
+            raise usage(f"--expect-total: {why}", "nothing was sent") from None
+        stated.update(named)
+        if not is_equal:
+            own = f"a total of {money(totals[named[0]], named[0])}" if named else "no payment in this currency"
+            yield f"the file has {own}, and --expect-total says {text}"
+    for currency in [one for one in totals if one not in stated]:
+        yield f"the file has a total of {money(totals[currency], currency)}, which no --expect-total names"
+
+
+def describe(found: Lookalikes) -> str | None:
+    if not found.rows:
+        return None
+    days = sorted({rfc3339(time_ns)[:DAY_CHARS] for time_ns in {one.time_ns for one in found.payments}})
+    when = f"on {words(days)}" if len(days) <= SHOWN_MAX else f"from {days[0]} to {days[-1]}"
+    ids = [one.tx_id for one in found.payments[:SHOWN_MAX]]
+    ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
+    count = f"{len(found.rows)} of {len(found.row_ids)} rows {'looks' if len(found.rows) == 1 else 'look'}"
+    return f"{count} like payments that were made {when}, with the same accounts and amounts, under {words(ids)}"
+
+
+def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
+    rows = zip(plan.requests, found.row_ids, strict=True) if recent.unchecked else ()
+    count = sum((row.source, row.target) in recent.unchecked and row_id not in recent.found for row, row_id in rows)
+    if not count:
+        return None
+    why = f"the bank has too many{'' if was_thorough else '; --refuse-lookalikes looks longer'}"
+    return (
+        f"the check for look-alikes is incomplete: {count} of {len(plan.requests)} rows were not compared with all "
+        f"payments of the last {DAYS} days ({recent.failure.reason if recent.failure else why})"
+    )
+
+
+def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None:
+    """Raises BankError."""
+    if pair := found.find_respelled():
+        row, twin = pair
+        why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"
+        advice = "to continue it, write its ids as they were"
+    elif pair := found.find_repeated_file(run):
+        row, twin = pair
+        why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
+        advice = "send only rows that were never paid, in a file of their own"
+    else:
+        return None
+    day = rfc3339(twin.time_ns)[:DAY_CHARS]
+    return refusal("PAID_BEFORE", f"this file was paid on {day}: {why}", f"{advice}; {PAY_TWICE}")

@@ -1,0 +1,168 @@
+"""Find the rows of a file that look like recent payments, and decide whether the file was plainly paid before.
+
+A row looks like a payment that has its source, its target and its amount. Payments under the ids of the file never
+count, and neither do rows whose id is on record, because these move nothing. So a file that was begun continues.
+
+A file was plainly paid in two cases:
+- The id of a row differs from that of its look-alike only in the way a number is written, as 101 and 000101 do.
+- It has no ids, and repeats all payments of an earlier file, some on the same value date. Rows without a value date do
+  not show this, because the salaries of the next month look the same. The payments of an earlier file are known by the
+  common part of their computed ids, or else by their log entry.
+
+The only I/O is to ask the ledger for single ids.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from decimal import Decimal
+from functools import cached_property
+from itertools import count, islice
+from typing import Final, NamedTuple
+
+from bankctl.batch.computed_ids import HASH_DIGITS, day_of
+from bankctl.batch.payment import Payment
+from bankctl.batch.plan import Plan
+from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX
+from bankd.client import Transfer, TransferRequest
+
+ASKED_MAX: Final = 200  # numbers of an earlier file. If all these payments are repeated, the others hardly differ.
+GAP_MAX: Final = 10  # Transactions and rows with ids leave gaps in the numbers. After a longer one, the file has ended.
+
+_COMPUTED: Final = re.compile(
+    rf"(?P<file>.*?batch-(?:(?P<run>.+)-)?[0-9a-f]{{{HASH_DIGITS}}})-(?P<number>[0-9]+)(?:#[0-9]+)?"
+)
+_NUMBER: Final = re.compile(r"'?\+?((?:[0-9]{1,3}(?:,[0-9]{3})+|[0-9]+)(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?)(#[0-9]+)?")
+_LEADING_ZEROS: Final = re.compile(r"(?<![0-9])0+(?=[0-9])")
+
+Key = tuple[str, str, int]  # a source, a target and an amount
+Ask = Callable[[str], Transfer | None]  # returns what is recorded under an id
+
+
+class Row(NamedTuple):
+    """A row that would be sent for the first time, and the payments that look like it, the newest first."""
+
+    payment: Payment
+    row_id: str
+    twins: Sequence[Transfer]
+
+
+class Lookalikes:
+    """Compares a file with `recent`, which has recorded transfers by their ids."""
+
+    def __init__(self, plan: Plan, recent: Mapping[str, Transfer], ask: Ask) -> None:
+        self._plan = plan
+        self._recent = recent
+        self._ask = ask
+        self.row_ids = [
+            f"{request.tx_id}#{payment.leg}" if payment.leg else str(request.tx_id)
+            for payment, request in zip(plan.payments, plan.requests, strict=True)
+        ]
+        own = set(self.row_ids)
+        self._others = [one for one in recent.values() if one.ok and one.tx_id not in own]
+        self._others.sort(key=lambda one: -one.index)
+        twins: defaultdict[Key, list[Transfer]] = defaultdict(list)
+        for other in self._others:
+            twins[key_of(other)].append(other)
+        self.rows = [
+            Row(payment, row_id, twins[key])
+            for payment, key, row_id in zip(plan.payments, map(key_of, plan.requests), self.row_ids, strict=True)
+            if key in twins and row_id not in recent
+        ]
+        # Equal rows share their list, so what is done for each payment is done once.
+        self.payments = [one for same in {id(row.twins): row.twins for row in self.rows}.values() for one in same]
+
+    def find_respelled(self) -> tuple[Row, Transfer] | None:
+        """Return a row and a payment whose ids differ only in the way a number is written. Raises BankError."""
+        named = [row for row in self.rows if row.payment.tx_id]
+        earlier = {(key_of(one), form): one for one in (self.payments if named else ()) for form in forms(one.tx_id)}
+        pairs = ((row, earlier.get((key_of(row.twins[0]), forms(row.row_id)[0]))) for row in named)
+        found = ((row, twin) for row, twin in pairs if twin is not None)
+        return next(((row, twin) for row, twin in islice(found, ASKED_MAX) if self._ask(row.row_id) is None), None)
+
+    def find_repeated_file(self, run: str | None) -> tuple[Row, Transfer] | None:
+        """Return a row, and its payment on the same value date in a file that this one repeats. Raises BankError.
+
+        With `run`, only a file that was sent under the same name counts.
+        """
+        dated = {(key_of(row.twins[0]), row.payment.value_date): row for row in self.rows if row.payment.value_date}
+        files: dict[str | int, tuple[Row, Transfer]] = {}
+        for twin in self.payments if dated else ():
+            row = dated.get((key_of(twin), day_of(twin)))
+            if row and not row.payment.tx_id and (run is None or run_of(twin) == run):
+                files.setdefault(file_of(twin), (row, twin))
+        if not files or self._is_begun():
+            return None
+        return next((found for file, found in files.items() if self._repeats(file)), None)
+
+    def _is_begun(self) -> bool:
+        computed = [row_id for row_id, row in zip(self.row_ids, self._plan.payments, strict=True) if not row.tx_id]
+        return not self._recent.keys().isdisjoint(computed) or self._ask(computed[0]) is not None
+
+    @cached_property
+    def _own_keys(self) -> Counter[Key]:
+        return Counter(map(key_of, self._plan.requests))
+
+    @cached_property
+    def _files(self) -> Mapping[str | int, list[Transfer]]:
+        files = defaultdict(list)
+        for other in self._others:
+            files[file_of(other)].append(other)
+        return files
+
+    def _repeats(self, file: str | int) -> bool:
+        """Whether this file has all payments of an earlier one. A payment that stands alone in its entry is no file."""
+        known = self._files[file]
+        keys = Counter(map(key_of, known))
+        if any(number > self._own_keys[key] for key, number in keys.items()):
+            return False
+        if isinstance(file, int):
+            return len(known) > 1 or len(self.row_ids) == 1
+        for payment in self._further_payments(file, known):
+            keys[key := key_of(payment)] += 1
+            if keys[key] > self._own_keys[key]:
+                return False
+        return True
+
+    def _further_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
+        """Yield the payments of an earlier file that the search has not met. Their ids count from 1."""
+        known_ids = {one.tx_id for one in known}
+        numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}
+        whole, last = {one.tx_id for one in known if not one.legs}, max(numbers)
+        unknown = ((number, f"{file}-{number}") for number in count(1) if f"{file}-{number}" not in whole)
+        for number, tx_id in islice(unknown, ASKED_MAX):
+            if number > last + GAP_MAX:
+                return
+            if (first := self._ask(f"{tx_id}#1") or self._ask(tx_id)) is not None:
+                last = max(last, number)
+                ids = [first.tx_id, *(f"{tx_id}#{leg}" for leg in range(2, first.legs + 1))]
+                found = (self._ask(one) for one in ids if one not in known_ids)
+                yield from (one for one in found if one is not None and one.ok)
+
+
+def key_of(payment: Transfer | TransferRequest) -> Key:
+    return payment.source, payment.target, payment.amount
+
+
+def file_of(payment: Transfer) -> str | int:
+    """Return the common part of the computed ids of its file, or else the log index of a payment."""
+    computed = _COMPUTED.fullmatch(payment.tx_id)
+    return computed["file"] if computed else payment.index
+
+
+def run_of(payment: Transfer) -> str | None:
+    computed = _COMPUTED.fullmatch(payment.tx_id)
+    return computed["run"] if computed else None
+
+
+def forms(tx_id: str) -> list[str]:
+    """Return an id with its numbers in one spelling, and then what tools make of it if it is too long for a float."""
+    match = _NUMBER.fullmatch(tx_id)
+    if match is None:
+        return [_LEADING_ZEROS.sub("", tx_id)]
+    whole, _, fraction = f"{Decimal(match[1].replace(',', '')):f}".partition(".")
+    numbers = [f"{whole}.{fraction}".rstrip("0").removesuffix(".")]
+    if len(whole) > FLOAT_DIGITS_MAX:  # Excel cuts the further digits off, LibreOffice rounds, and pandas has a float.
+        rounded = (f"{Decimal(whole):.{FLOAT_DIGITS_MAX}g}", repr(float(whole)))
+        numbers += [whole[:FLOAT_DIGITS_MAX].ljust(len(whole), "0"), *(f"{Decimal(one):.0f}" for one in rounded)]
+    return [number + (match[2] or "") for number in numbers]

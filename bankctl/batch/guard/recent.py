@@ -1,0 +1,139 @@
+"""Find the recent payments between the accounts of a file, in a bounded time.
+
+The history of either account of a row has all payments between the two. So the search lists the account that the most
+rows have, the newest payments first. With each page that does not finish it, an account moves back in the queue. So a
+busy account soon gives way to the quiet ones that it pays. If the file has many accounts on both sides, the history of
+the whole bank comes first, for as long as the questions about these accounts would take.
+
+To list a payment takes about half as long as to send one. So the search lists two payments for every five rows of the
+file, which adds less than a third to the batch. It goes on if that has not used up the caller's `patience_s`. Its work
+is counted in rows and not in seconds, so that a slow machine finds no less.
+"""
+
+import heapq
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from math import inf
+from typing import Final
+
+from bankctl.command_context import PAGE_ROWS, CommandContext
+from bankd.client import Transfer, TransferRequest
+from bankd.errors import AccountNotFound, BankError, NotAllowed
+
+DAYS: Final = 40  # a month, and some days by which its payments may be late
+DAY_NS: Final = 86_400 * 10**9
+LIMIT_S: Final = 10.0  # for the whole search
+SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
+LISTED_PER_ROW: Final = 0.4
+LISTED_ROWS_MIN: Final = 4000
+QUESTION_ROWS: Final = 300  # In a long history, a page with few rows takes as long as one with so many.
+ENTRY_ROWS: Final = 10  # The same for each log entry of an account, whose block the node reads from a file.
+SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in each entry
+ACCOUNTS_PER_PAGE: Final = 50  # In a short history, so many accounts are listed in the time of one full page.
+FEW_ACCOUNTS: Final = 4
+SAMPLE_PAGES: Final = 2
+
+Pair = tuple[str, str]  # a source and a target
+
+
+class Recent:
+    """The search for one file. `at_least` is the log index that a node must have applied."""
+
+    def __init__(self, context: CommandContext, requests: Sequence[TransferRequest], at_least: int) -> None:
+        self.found: dict[str, Transfer] = {}  # by id, also refused ones and those of other pairs
+        self.unchecked = Counter((row.source, row.target) for row in requests)  # pairs that may have more, with rows
+        self.failure: BankError | None = None
+        self._context = context
+        self._at_least = at_least
+        self._since_ns = time.time_ns() - DAYS * DAY_NS
+        self._pairs: defaultdict[str, list[Pair]] = defaultdict(list)  # of each account
+        for pair in self.unchecked:
+            self._pairs[pair[0]].append(pair)
+            self._pairs[pair[1]].append(pair)
+        self._tokens: dict[str | None, str] = {}  # of the next page of an account. None is the whole bank.
+        self._ended: set[str | None] = set()  # listed to the end, or hidden from this caller
+        self._dense: set[str | None] = {None}
+        self._rows_left = max(len(requests) * LISTED_PER_ROW, LISTED_ROWS_MIN)
+        self._started_at = time.monotonic()
+        self._limit_s = min(LIMIT_S, (context.left_s() or inf) * SHARE_OF_TIMEOUT)
+
+    def search(self, patience_s: float) -> None:
+        try:
+            for account in self._order():
+                if self._rows_left <= 0 and self._elapsed_s > patience_s:
+                    break
+                self._list_page(account)
+            for account in islice(self._sample(), SAMPLE_PAGES):
+                self._list_page(account)
+        except BankError as error:
+            self.failure = None if self._elapsed_s >= self._limit_s else error
+        except TimeoutError:
+            pass
+
+    @property
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self._started_at
+
+    def _order(self) -> Iterator[str | None]:
+        """Yield the account of each next page, while a pair is unchecked."""
+        accounts = min(len({pair[side] for pair in self.unchecked}) for side in (0, 1))
+        for _ in range(accounts // ACCOUNTS_PER_PAGE + 1 if accounts > FEW_ACCOUNTS else 0):
+            if None not in self._ended:
+                yield None
+        rows = Counter[str]()
+        for (source, target), count in self.unchecked.items():
+            rows[source] += count
+            rows[target] += count
+        queue = [(-float(count), 1, account) for account, count in rows.items()]
+        heapq.heapify(queue)
+        while queue and self.unchecked:
+            _, pages, account = heapq.heappop(queue)
+            if account not in self._ended and any(pair in self.unchecked for pair in self._pairs[account]):
+                yield account
+                heapq.heappush(queue, (-rows[account] / (pages + 1), pages + 1, account))
+
+    def _sample(self) -> Iterator[str]:
+        """Yield the account of each next page for one unchecked pair. One row can show that a file was paid."""
+        pair = next(iter(self.unchecked), None)
+        for account in reversed(pair or ()):
+            if account not in self._tokens:  # Otherwise it is known to be busy.
+                while pair in self.unchecked and account not in self._ended:
+                    yield account
+
+    def _list_page(self, account: str | None) -> None:
+        """Raises BankError, or TimeoutError at the limit."""
+        if (left_s := self._limit_s - self._elapsed_s) <= 0:
+            raise TimeoutError
+        self._rows_left -= QUESTION_ROWS
+        try:
+            page = self._context.bank.list_transfers(
+                account,
+                since=self._since_ns,
+                newest_first=True,
+                limit=PAGE_ROWS if account in self._dense else SHORT_PAGE_ROWS,
+                page_token=self._tokens.get(account, ""),
+                at_least=self._at_least,
+                timeout_s=left_s,
+            )
+        except AccountNotFound:
+            self._finish(account)
+        except NotAllowed as error:
+            if "read_prefix" not in error.metadata:
+                raise
+            self._ended.add(account)  # A tenant sees at least one account of each payment that it may make.
+        else:
+            entries = 0 if account is None else len({transfer.index for transfer in page.transfers})
+            if 0 < entries * ENTRY_ROWS <= len(page.transfers):
+                self._dense.add(account)
+            self._rows_left -= max(len(page.transfers) + entries * ENTRY_ROWS - QUESTION_ROWS, 0)
+            self.found.update({transfer.tx_id: transfer for transfer in page.transfers})
+            self._tokens[account] = page.next_page_token
+            if not page.next_page_token:
+                self._finish(account)
+
+    def _finish(self, account: str | None) -> None:
+        self._ended.add(account)
+        for pair in list(self.unchecked) if account is None else self._pairs[account]:
+            self.unchecked.pop(pair, None)

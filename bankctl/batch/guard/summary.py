@@ -1,0 +1,86 @@
+"""Sum a file up for the person who confirms it. A dry run ends with the same lines."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from bankctl.batch.payment import Payment
+from bankctl.batch.plan import Plan
+from bankctl.batch.report import Result, Sums, kind_of
+from bankctl.batch.source.table import Source
+from bankctl.lookups import Lookups
+from bankd.types import Currency
+from bankd.units import format_money
+
+PAYERS_MAX: Final = 10  # Those that pay the most are shown.
+EXAMPLE: Final = 1250
+
+
+def summary_of(source: Source, plan: Plan, results: Sequence[Result], ledger: Lookups) -> list[str]:
+    """Return the lines. `results` is what a dry run gave for each step. Raises BankError."""
+    counts, sums = Counter[str](), Sums()
+    paid, received = Counter[str](), Counter[str]()
+    for step, result in zip(plan.steps(), results, strict=True):
+        counts[kind := kind_of(result)] += 1
+        sums.add(step, kind)
+        for request in step.requests:
+            amount = request.amount if result.ok and not result.repeated else 0
+            paid[request.source] += amount
+            received[request.target] += amount
+    outcomes = ", ".join(f"{count} {kind}" for kind, count in counts.items())
+    if not plan.payments:
+        return [f"{plan.size}: nothing to do"]
+    return [
+        f"{plan.size}: {outcomes}",
+        f"total: {', '.join(money(total, currency) for currency, total in totals_of(plan.payments).items())}",
+        *(sums.lines() if len(counts) > 1 else ()),
+        *largest(plan.payments),
+        *payers(paid, received, ledger),
+        how_read(source, plan.payments),
+    ]
+
+
+def totals_of(payments: Iterable[Payment]) -> Mapping[Currency, int]:
+    totals = Counter[Currency]()
+    for payment in payments:
+        totals[payment.currency] += payment.amount
+    return totals
+
+
+def money(amount: int, currency: Currency) -> str:
+    return format_money(amount, currency.exponent, currency.code)
+
+
+def largest(payments: Iterable[Payment]) -> Iterator[str]:
+    """Yield a line for each currency."""
+    found: dict[str, Payment] = {}
+    for payment in payments:
+        if payment.amount > found.setdefault(payment.currency.code, payment).amount:
+            found[payment.currency.code] = payment
+    for row in found.values():
+        yield f"largest: {money(row.amount, row.currency)} from {row.source} to {row.target}, in line {row.line}"
+
+
+def payers(paid: Counter[str], received: Counter[str], ledger: Lookups) -> Iterator[str]:
+    shown = dict(paid.most_common(PAYERS_MAX))
+    accounts = {one.account: one for one in ledger.settings(shown)}
+    for name, amount in shown.items():
+        if (account := accounts.get(name)) is None:
+            yield f"{name} does not exist, or this caller may not see its balance"
+            continue
+        afterwards = account.balance - amount + received[name]
+        pays, has = (format_money(one, account.exponent, account.currency) for one in (amount, afterwards))
+        yield f"{name} pays {pays}, and has {has} afterwards"
+    if len(paid) > len(shown):
+        yield f"further paying accounts: {len(paid) - len(shown)}"
+
+
+def how_read(source: Source, payments: Sequence[Payment]) -> str:
+    """Give an example. It is from the file if that has an amount with marks or signs."""
+    row = next((one for one in payments if one.written), payments[0])
+    if row.written:
+        example = f"{row.written.text} in line {row.line} is {money(row.amount, row.currency)}"
+    else:
+        amount = EXAMPLE * 10**row.currency.exponent if source.has_decimals else EXAMPLE
+        example = f"{EXAMPLE} is {money(amount, row.currency)}"
+    return f"amounts are read as {'major' if source.has_decimals else 'minor'} units: {example}"
