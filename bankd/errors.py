@@ -15,9 +15,9 @@ from typing import Any
 
 import attrs
 
-from bankd.core.velocity import Limit, LimitUse
 from bankd.json_result import Json, json_result
 from bankd.node_errors import *  # noqa: F403 - this module offers all errors
+from bankd.velocity_limits import Limit, LimitUse
 
 
 @unique

@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 
 VALUES = frozenset(
     {"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.labels", "core.versions"}
-) | {"core.days", "core.velocity", "shell"}
+) | {"core.days", "core.velocity", "velocity_limits", "shell"}
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
     "types": frozenset({"json_result"}),
@@ -27,13 +27,14 @@ MAY_IMPORT = {
     "money_text": frozenset({"types", "units"}),
     "money": VALUES | {"client.core.arguments", "money_text"},
     "json_result": frozenset(),
-    "errors": frozenset({"core.velocity", "json_result", "node_errors"}),
+    "errors": frozenset({"json_result", "node_errors", "velocity_limits"}),
+    "velocity_limits": frozenset({"json_result", "units"}),
     "node_errors": frozenset(),
     "status": frozenset({"json_result", "types"}),
     "cluster_view": VALUES,
     "core.columns": frozenset({"core.velocity", "types"}),
     "core.days": frozenset(),
-    "core.velocity": frozenset({"core.days", "json_result", "types", "units"}),
+    "core.velocity": frozenset({"core.days", "types", "velocity_limits"}),
     "core.labels": frozenset({"types"}),
     "core.versions": frozenset({"core.columns", "types"}),
     "core.ledger": VALUES,
@@ -186,7 +187,7 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors", "shell"}
+    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors", "velocity_limits", "shell"}
     | {"simulator.reference"}
     | CORE
 )
@@ -195,11 +196,11 @@ PURE_MODULES = frozenset({
     "heapq", "itertools", "math", "operator", "re", "struct", "textwrap", "types", "typing", "unicodedata", "zlib",
 })  # fmt: skip
 # The simulated disk knows paths as names, and the reference bank uses the calendar of `datetime`, but not its clock.
-# A result of the clients in core.velocity only names the type `datetime`.
+# A result of the clients in velocity_limits only names the type `datetime`.
 ALSO_PURE = {
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},
-    "core.velocity": {"datetime"},
+    "velocity_limits": {"datetime"},
     "auth": {"base64", "tomllib"},
 }
 IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval", "__import__"})

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
         TrialBalance,
     )
     from bankd.core.ledger.commands import Leg
-    from bankd.core.velocity import Limit, LimitUse
+    from bankd.velocity_limits import Limit, LimitUse
 
 _HOMES = {
     "Account": "results",

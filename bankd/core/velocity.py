@@ -1,4 +1,4 @@
-"""Velocity limits as values: their calendar, and the texts in which rows store them (K43).
+"""The calendar of velocity limits, and the texts in which rows store them (K43).
 
 The ledger does not use `datetime`, which has a clock. So the ends of periods are computed here, in the Gregorian
 calendar. A week begins on Monday.
@@ -6,17 +6,14 @@ calendar. A week begins on Monday.
 
 import re
 from collections.abc import Iterable
-from datetime import datetime
 from functools import lru_cache
 from operator import attrgetter
 from typing import Final
 
-import attrs
-
 from bankd.core.days import month_days
-from bankd.json_result import json_result
 from bankd.types import BALANCE_MAX, TIME_NS_MAX, VELOCITY_LIMITS_MAX
-from bankd.units import to_datetime
+from bankd.velocity_limits import Limit as Limit  # pickles of 0.2.0 look for these two here
+from bankd.velocity_limits import LimitUse as LimitUse
 
 DIRECTIONS: Final = ("out", "in")
 PERIODS: Final = ("day", "week", "month")
@@ -31,38 +28,6 @@ _NUMBER: Final = "(?:0|[1-9][0-9]{0,19})"
 _LIMIT: Final = rf"(?:{'|'.join(DIRECTIONS)}),(?:{'|'.join(PERIODS)}),-?{_NUMBER},{_NUMBER}?,{_NUMBER}?"
 _LIMITS: Final = re.compile(rf"{_LIMIT}(?:;{_LIMIT}){{0,{VELOCITY_LIMITS_MAX - 1}}}")
 _USE: Final = re.compile(rf"{_LIMIT};{_NUMBER};{_NUMBER};{_NUMBER}")
-
-
-@json_result
-@attrs.frozen
-class Limit:
-    """How much money may leave or reach an account, or in how many payments, in each calendar period.
-
-    `direction` is "out" or "in", and `period` is "day", "week" or "month". `amount` is in minor units. It or `count`
-    may be None, which sets no limit. A period begins at midnight, `utc_offset_minutes` ahead of UTC.
-    """
-
-    direction: str
-    period: str
-    amount: int | None = None
-    count: int | None = None
-    utc_offset_minutes: int = 0
-
-
-@json_result
-@attrs.frozen
-class LimitUse:
-    """How much of a limit is used in the period that ends at `resets_ns`. From then on nothing of it is used."""
-
-    limit: Limit
-    amount: int
-    count: int
-    resets_ns: int
-
-    @property
-    def resets_at(self) -> datetime:
-        """When the period ends, in UTC."""
-        return to_datetime(self.resets_ns)
 
 
 def period_end_ns(limit: Limit, time_ns: int) -> int:

@@ -1,0 +1,40 @@
+"""The velocity limits of an account and their use, as programs and errors see them (K43)."""
+
+from datetime import datetime
+
+import attrs
+
+from bankd.json_result import json_result
+from bankd.units import to_datetime
+
+
+@json_result
+@attrs.frozen
+class Limit:
+    """How much money may leave or reach an account, or in how many payments, in each calendar period.
+
+    `direction` is "out" or "in", and `period` is "day", "week" or "month". `amount` is in minor units. It or `count`
+    may be None, which sets no limit. A period begins at midnight, `utc_offset_minutes` ahead of UTC.
+    """
+
+    direction: str
+    period: str
+    amount: int | None = None
+    count: int | None = None
+    utc_offset_minutes: int = 0
+
+
+@json_result
+@attrs.frozen
+class LimitUse:
+    """How much of a limit is used in the period that ends at `resets_ns`. From then on nothing of it is used."""
+
+    limit: Limit
+    amount: int
+    count: int
+    resets_ns: int
+
+    @property
+    def resets_at(self) -> datetime:
+        """When the period ends, in UTC."""
+        return to_datetime(self.resets_ns)
