@@ -40,7 +40,7 @@ class Sample:
 
 
 @attrs.frozen
-class Change:
+class ClusterChange:
     time_ns: int
     text: str
 
@@ -55,10 +55,10 @@ class History:
         self.commit_us: deque[int | None] = deque([first.commit_us], SAMPLES_KEPT)
         self.commit_p99_us: deque[int | None] = deque([first.commit_p99_us], SAMPLES_KEPT)
         self.read_us: deque[int | None] = deque([first.read_us], SAMPLES_KEPT)
-        self.changes: deque[Change] = deque(maxlen=CHANGES_KEPT)  # the newest last
+        self.changes: deque[ClusterChange] = deque(maxlen=CHANGES_KEPT)  # the newest last
         self._led = first  # the newest one with a leader: only a leader knows for sure who the members are
 
-    def add(self, sample: Sample) -> list[Change]:
+    def add(self, sample: Sample) -> list[ClusterChange]:
         """Add a sample. Returns what has changed."""
         before, now = self.latest.view, sample.view
         texts = [*leader_change(before, now), *answer_changes(before, now)]
@@ -74,7 +74,7 @@ class History:
         self.latest, self.error = sample, ""
         return self._note(sample.time_ns, texts)
 
-    def add_failure(self, time_ns: int, error: str) -> list[Change]:
+    def add_failure(self, time_ns: int, error: str) -> list[ClusterChange]:
         """No node has answered. Returns what has changed."""
         texts = [] if self.error else ["no node answers"]
         self._extend(None, None)
@@ -87,8 +87,8 @@ class History:
         self.commit_p99_us.append(None if sample is None else sample.commit_p99_us)
         self.read_us.append(None if sample is None else sample.read_us)
 
-    def _note(self, time_ns: int, texts: list[str]) -> list[Change]:
-        changes = [Change(time_ns, text) for text in texts]
+    def _note(self, time_ns: int, texts: list[str]) -> list[ClusterChange]:
+        changes = [ClusterChange(time_ns, text) for text in texts]
         self.changes.extend(changes)
         return changes
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.cluster_history import Change, History, Sample, suspicions
+from bankctl.cluster_history import ClusterChange, History, Sample, suspicions
 from bankctl.commands.cluster import NODES, node_row, short_id
 from bankctl.printing.columns import milliseconds, to_cells
 from bankctl.printing.output import BOLD, RED, styled, visible
@@ -134,7 +134,7 @@ def notes(view: ClusterView) -> Iterator[str]:
         yield change
 
 
-def change_line(change: Change) -> str:
+def change_line(change: ClusterChange) -> str:
     return f"{clock(change.time_ns)}{GAP}{change.text}"
 
 

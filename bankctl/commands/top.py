@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.cluster_history import Change, History, Sample
+from bankctl.cluster_history import ClusterChange, History, Sample
 from bankctl.cluster_picture import ASCII_BARS, BARS, picture
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import CLUSTER, NODES, ask_nodes, node_row, summary
@@ -37,7 +37,7 @@ SAMPLE: Final = (
     Column("commit_p99_us", MICROS),
 )
 
-Changes = Sequence[Change]
+Changes = Sequence[ClusterChange]
 Pause = Callable[[], bool]  # waits until the next sample is due; False: the user ends it
 
 

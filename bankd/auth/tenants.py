@@ -240,7 +240,7 @@ def _page_as_seen(within: Within, page: queries.TransfersPage) -> queries.Transf
     return attrs.evolve(page, records=records, balances=balances, rows=rows)
 
 
-def _changes_as_seen(within: Within, changes: Iterable[queries.Change]) -> Iterator[queries.Change]:
+def _changes_as_seen(within: Within, changes: Iterable[queries.ChangeRecord]) -> Iterator[queries.ChangeRecord]:
     for change in changes:
         if not isinstance(change.record, TransferRecord):
             yield change

@@ -57,7 +57,7 @@ class Forwarded(Protocol):
     def refuse(self, refusal: Refusal) -> None: ...
 
 
-Call = TypeVar("Call", bound=Forwarded)
+F = TypeVar("F", bound=Forwarded)
 
 
 @attrs.define
@@ -67,19 +67,19 @@ class CallCount:
     waiting: int = 0
 
 
-class ForwardedCalls(Generic[Call]):
+class ForwardedCalls(Generic[F]):
     """The calls that were forwarded over the link to one peer, and wait for its answer."""
 
     def __init__(self, calls_max: int, total: CallCount) -> None:
         self._total = total
         self._places = Places(calls_max)
-        self._calls: dict[int, Call] = {}
+        self._calls: dict[int, F] = {}
         self._last_id = 0
 
     def __len__(self) -> int:
         return len(self._calls)
 
-    def add(self, call: Call) -> int | Refusal:
+    def add(self, call: F) -> int | Refusal:
         """Return the id under which the call must be sent, or a refusal if too many calls wait."""
         if (refusal := self._places.check(call.caller)) is not None:
             return refusal
@@ -89,7 +89,7 @@ class ForwardedCalls(Generic[Call]):
         self._calls[self._last_id] = call
         return self._last_id
 
-    def take(self, call_id: int) -> Call | None:
+    def take(self, call_id: int) -> F | None:
         """Remove and return the call with this id, which the driver then answers. Return None if it has its answer."""
         call = self._calls.pop(call_id, None)
         if call is not None:

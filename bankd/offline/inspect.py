@@ -30,7 +30,7 @@ from bankd.offline.findings import (
     numbers_json,
 )
 from bankd.offline.history_check import with_ids_checked
-from bankd.offline.rows import Row, damage_row, held_configuration, segment_rows
+from bankd.offline.rows import LogFileRow, damage_row, held_configuration, segment_rows
 from bankd.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
 from bankd.snapshot.account_totals import CurrencyTotal
 from bankd.storage.files.disk import OsDisk
@@ -54,7 +54,7 @@ class Range:
     first: LogIndex | None = None
     last: LogIndex | None = None
 
-    def shows(self, row: Row) -> bool:
+    def shows(self, row: LogFileRow) -> bool:
         if (self.first is None and self.last is None) or row.is_damage:
             return True
         return row.index is not None and (self.first or 0) <= row.index <= (self.last or row.index)
@@ -142,7 +142,7 @@ def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content:
     return found
 
 
-def _wal_rows(paths: list[Path]) -> Iterator[tuple[Path, Row]]:
+def _wal_rows(paths: list[Path]) -> Iterator[tuple[Path, LogFileRow]]:
     for path in paths:
         sequence = sequence_in(path.name)
         if sequence is None:
@@ -162,7 +162,7 @@ def _require_magic(path: Path) -> None:
         raise FileUnusable(f"{path} is not a segment of a log: it does not begin with {MAGIC.decode().strip()}")
 
 
-def _cells(row: Row) -> tuple[str, ...]:
+def _cells(row: LogFileRow) -> tuple[str, ...]:
     numbers = (row.sequence, row.offset, row.batch, row.index, row.term)
     kind = row.kind.upper() if row.is_damage else row.kind
     return (*map(_cell, numbers), kind, _cell(row.size), row.text)
@@ -178,7 +178,7 @@ def _line(cells: tuple[str, ...]) -> str:
     return "  ".join(padded).rstrip()
 
 
-def _as_json(path: Path, row: Row) -> Json:
+def _as_json(path: Path, row: LogFileRow) -> Json:
     """The promise of `-o json`."""
     return {
         "file": path.name,

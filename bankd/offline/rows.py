@@ -26,7 +26,7 @@ DAMAGE = "damage"
 
 
 @attrs.frozen
-class Row:
+class LogFileRow:
     """`offset`: of the header, or of the batch that holds the record."""
 
     sequence: int | None
@@ -44,7 +44,7 @@ class Row:
         return self.kind == DAMAGE
 
 
-def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[Row]:
+def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[LogFileRow]:
     """`sequence` as the file's name has it, None if that says nothing.
 
     Raises:
@@ -66,7 +66,7 @@ def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[Row]
             yield from _found_rows(sequence, found)
 
 
-def _header_row(header: SegmentHeader, owner: Owner) -> Row:
+def _header_row(header: SegmentHeader, owner: Owner) -> LogFileRow:
     holds: Json = {
         "node_id": owner.node_id,
         "cluster_id": f"{owner.cluster_id:016x}",
@@ -76,17 +76,17 @@ def _header_row(header: SegmentHeader, owner: Owner) -> Row:
         "capacity": str(header.capacity),
     }
     text = f"of {owner.node_id}, from index {header.first_index}"
-    return Row(header.sequence, 0, "header", text, holds, size=SECTOR_BYTES)
+    return LogFileRow(header.sequence, 0, "header", text, holds, size=SECTOR_BYTES)
 
 
-def _found_rows(sequence: int | None, found: Found) -> Iterator[Row]:
+def _found_rows(sequence: int | None, found: Found) -> Iterator[LogFileRow]:
     place = found.place
     match found:
         case Sound():
             yield from _record_rows(sequence, place, found.batch.records)
         case TornWrite():
             yield from _record_rows(sequence, place, found.records)
-            yield Row(sequence, place.offset, "unfinished", found.reason, {"reason": found.reason}, place.number)
+            yield LogFileRow(sequence, place.offset, "unfinished", found.reason, {"reason": found.reason}, place.number)
         case Corruption():
             yield from _record_rows(sequence, place, found.records)
             yield damage_row(sequence, place.offset, str(found), place.number)
@@ -94,33 +94,33 @@ def _found_rows(sequence: int | None, found: Found) -> Iterator[Row]:
             assert_never(found)
 
 
-def damage_row(sequence: int | None, offset: int, expected: str, batch: int | None = None) -> Row:
+def damage_row(sequence: int | None, offset: int, expected: str, batch: int | None = None) -> LogFileRow:
     message = f"expected {expected}"
-    return Row(sequence, offset, DAMAGE, message, {"message": message}, batch)
+    return LogFileRow(sequence, offset, DAMAGE, message, {"message": message}, batch)
 
 
-def _record_rows(sequence: int | None, place: Place, records: tuple[Record, ...]) -> Iterator[Row]:
+def _record_rows(sequence: int | None, place: Place, records: tuple[Record, ...]) -> Iterator[LogFileRow]:
     for record in records:
         yield attrs.evolve(_record_row(record), sequence=sequence, offset=place.offset, batch=place.number)
 
 
-def _record_row(record: Record) -> Row:
+def _record_row(record: Record) -> LogFileRow:
     match record:
         case Entry():
             text, holds = _held(record)
             kind = record.type.name.lower()
-            return Row(None, 0, kind, text, holds, index=record.index, term=record.term, size=len(record.body))
+            return LogFileRow(None, 0, kind, text, holds, index=record.index, term=record.term, size=len(record.body))
         case HardState():
             voted_for = record.voted_for
             size = len((voted_for or "").encode())
             text = f"vote for {voted_for}" if voted_for else "no vote"
-            return Row(None, 0, "hard_state", text, {"voted_for": voted_for}, term=record.term, size=size)
+            return LogFileRow(None, 0, "hard_state", text, {"voted_for": voted_for}, term=record.term, size=size)
         case Base():
             text = "the log continues after a snapshot"
-            return Row(None, 0, "base", text, {}, index=record.index, term=record.term, size=0)
+            return LogFileRow(None, 0, "base", text, {}, index=record.index, term=record.term, size=0)
         case Seal():
             at = record.next_index
-            return Row(None, 0, "seal", f"next is index {at}", {"next_index": str(at)}, size=0)
+            return LogFileRow(None, 0, "seal", f"next is index {at}", {"next_index": str(at)}, size=0)
         case _:
             assert_never(record)
 

@@ -30,8 +30,8 @@ from bankd.core.ledger.queries import (
     Answer,
     BalanceFound,
     BlocksFound,
-    Change,
     ChangePosition,
+    ChangeRecord,
     ChangesPage,
     DryRun,
     DryRunDone,
@@ -363,7 +363,7 @@ def _suffixed(text: str, mark: Mark | None) -> str:
     return text if mark is None else join_suffix(text, encode_suffix(mark))
 
 
-def _change(change: Change, page_mark: Mark | None) -> ledger_pb2.Change:
+def _change(change: ChangeRecord, page_mark: Mark | None) -> ledger_pb2.Change:
     """The mark of a change has the time of the change itself, so that its position is the same text on every page."""
     record = change.record
     time_ns = record.created_ns if isinstance(record, AccountRecord) else record.time_ns

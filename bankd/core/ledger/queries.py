@@ -308,7 +308,7 @@ class TransfersPage:
 
 
 @attrs.frozen
-class Change:
+class ChangeRecord:
     """An account as it was opened, or a transfer as it was decided. `position` is right behind it."""
 
     position: ChangePosition
@@ -318,7 +318,7 @@ class Change:
 
 @attrs.frozen
 class ChangesPage:
-    changes: tuple[Change, ...]
+    changes: tuple[ChangeRecord, ...]
     position: ChangePosition  # where the next page begins
     more: bool  # there are further changes already
     mark: Mark | None = attrs.field(default=None, eq=False)  # of `position`

@@ -44,7 +44,6 @@ from bankd.core.replica.comparison import Comparison, DigestNotice
 from bankd.core.replica.effects import NO_EFFECTS, Effects, ReplicaEvent, Reply, Result, redact_state
 from bankd.core.replica.events import (
     AgeWanted,
-    Call,
     Calls,
     ChangeCall,
     DigestCall,
@@ -59,6 +58,7 @@ from bankd.core.replica.events import (
     ReadCall,
     Received,
     RefillMarkerRemoved,
+    ReplicaCall,
     ReplyTo,
     RoomForWrites,
     SnapshotCall,
@@ -271,7 +271,7 @@ class Replica:
             self._applier.supply(event.result)
             self._must_apply = True
 
-    def _take_all(self, calls: Sequence[Call]) -> None:
+    def _take_all(self, calls: Sequence[ReplicaCall]) -> None:
         self.waiting_calls += len(calls)
         if self.is_quarantined:
             self._answer_all(calls, refusals.quarantined())
@@ -553,7 +553,7 @@ class Replica:
     def _answer(self, reply_to: ReplyTo, result: Result) -> None:
         self._replies.append(Reply(reply_to, result))
 
-    def _answer_all(self, calls: Sequence[Call | FiledRead], refusal: Refusal) -> None:
+    def _answer_all(self, calls: Sequence[ReplicaCall | FiledRead], refusal: Refusal) -> None:
         for call in calls:
             self._answer(call.reply_to, refusal)
 

@@ -106,14 +106,14 @@ class SnapshotCall:
 
 
 OtherCall = ReadCall | DigestCall | TransferLeadershipCall | ChangeCall | UpgradeCall | SnapshotCall
-Call = WriteCall | OtherCall
+ReplicaCall = WriteCall | OtherCall
 
 
 @frozen
 class Calls:
     """All calls from one read of a connection."""
 
-    calls: Sequence[Call]
+    calls: Sequence[ReplicaCall]
 
 
 @frozen

@@ -30,13 +30,13 @@ from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, ReplicaEvent, Reply, Result
 from bankd.core.replica.events import (
-    Call,
     Calls,
     Event,
     PeerEnded,
     PeerMessage,
     ReadCall,
     RefillMarkerRemoved,
+    ReplicaCall,
     SnapshotReceived,
     TransferLeadershipCall,
 )
@@ -191,7 +191,7 @@ class Node:
             return self._write_places
         return self._dry_run_places if method == DRY_RUN else self._read_places
 
-    def submit(self, messages: list[Event], calls: Sequence[Call]) -> None:
+    def submit(self, messages: list[Event], calls: Sequence[ReplicaCall]) -> None:
         """Submit messages of peers, calls, or both to the loop. The list `messages` is changed."""
         if calls:
             self.calls_under_way += len(calls)

@@ -22,7 +22,7 @@ class Group:
 
 
 @attrs.define(eq=False)
-class Call(RetryState):
+class RetriedCall(RetryState):
     """One call until it is answered. Its times are those of trio's clock."""
 
     method: Method

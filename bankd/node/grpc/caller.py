@@ -19,7 +19,7 @@ from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, balance_answers, make_bundle, write_answers
-from bankd.node.grpc.call import Call
+from bankd.node.grpc.call import RetriedCall
 from bankd.node.io.replies import CallResult, Replies, encode_result
 from bankd.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
 from bankd.wire.frames import RESPONSE, Frame
@@ -57,11 +57,11 @@ class Caller:
         rights = None if self._rights is None else self._rights()
         return rights.id_prefixes[0] if rights is not None and rights.id_prefixes else ""
 
-    def send(self, call: Call) -> None:
+    def send(self, call: RetriedCall) -> None:
         is_counted, call.is_counted = call.is_counted, False
         self._request(call.method, call.number, call.body, call.deadline_s, call.trace, is_counted=is_counted)
 
-    def send_bundle(self, calls: Sequence[Call]) -> Sequence[Call]:
+    def send_bundle(self, calls: Sequence[RetriedCall]) -> Sequence[RetriedCall]:
         """Send calls of one method as one request, with the latest of their deadlines. Return those that go alone."""
         method = calls[0].method
         if method is Method.GET_BALANCE and (

@@ -35,7 +35,7 @@ from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
 from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
-from bankd.node.grpc.call import Call, late_error
+from bankd.node.grpc.call import RetriedCall, late_error
 from bankd.node.grpc.caller import Caller, NodeAnswer
 from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
@@ -63,7 +63,7 @@ class NodeCalls:
         self._together = together
         self._node: Node | None = None
         self._callers: dict[tuple[str, str, bool], Caller] = {}
-        self._calls: dict[int, Call] = {}  # by number
+        self._calls: dict[int, RetriedCall] = {}  # by number
         self._last_number = 0
         self._make_id = IdSource(urandom, time_ns).make
         self._backoff = Backoff(RetryPolicy(), urandom)
@@ -71,7 +71,7 @@ class NodeCalls:
         self._wake_s = inf
         self._lost_leader = False  # the leader was lost, and no write was answered since
         self._groups = WriteGroups()
-        self._unbundled: defaultdict[Caller, list[Call]] = defaultdict(list)  # first tries since the last flush
+        self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)  # first tries since the last flush
         self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
         self._is_answering = False
@@ -90,7 +90,7 @@ class NodeCalls:
         self.follow_node()
         now_s, is_write = self._clock(), method in WRITES
         trace = _present_trace() if self._traces else b""
-        call = Call(method, body, now_s + timeout_s, answer, (token, host, is_write), trace)
+        call = RetriedCall(method, body, now_s + timeout_s, answer, (token, host, is_write), trace)
         if self._closed:
             self._fail(call, closed_error)
             return nothing
@@ -148,7 +148,7 @@ class NodeCalls:
             if self._groups.can_release:
                 self._woken.set()
 
-    def _attempt(self, work: Callable[[Call, T], None], call: Call, argument: T) -> None:
+    def _attempt(self, work: Callable[[RetriedCall, T], None], call: RetriedCall, argument: T) -> None:
         """Do some work for a call. An exception ends only that call; the node and all other calls continue.
 
         The call's error says whether it may have taken effect.
@@ -161,7 +161,7 @@ class NodeCalls:
 
     # Tries
 
-    def _hold(self, call: Call) -> None:
+    def _hold(self, call: RetriedCall) -> None:
         self._number(call)
         call.not_before = inf
         self._groups.held[call] = None
@@ -183,14 +183,14 @@ class NodeCalls:
         has_leader = self._node.replica.leads or ((link := self._node.leader_link) is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
-    def _number(self, call: Call) -> None:
+    def _number(self, call: RetriedCall) -> None:
         """Give the next try a new number, so that a late answer to an earlier try is not taken for its answer."""
         self._calls.pop(call.number, None)
         self._last_number += 1
         call.number = self._last_number
         self._calls[call.number] = call
 
-    def _try(self, call: Call, now_s: float) -> None:
+    def _try(self, call: RetriedCall, now_s: float) -> None:
         if call.deadline_s <= now_s:  # if it were sent now, a write could take effect after its deadline
             self._end(call)
             self._fail(call, late_error)
@@ -219,10 +219,10 @@ class NodeCalls:
                 if call.number in self._calls:  # otherwise it has ended meanwhile
                     self._attempt(_send_on, call, caller)
 
-    def _bundle(self, caller: Caller, tried: Sequence[Call]) -> list[Call]:
+    def _bundle(self, caller: Caller, tried: Sequence[RetriedCall]) -> list[RetriedCall]:
         """Send as many calls as possible in bundles, and return the others."""
         waiting = [call for call in tried if call.number in self._calls]
-        alone: list[Call] = []
+        alone: list[RetriedCall] = []
         for first in range(0, len(waiting), BUNDLE_CALLS_MAX):
             calls = waiting[first : first + BUNDLE_CALLS_MAX]
             try:
@@ -276,7 +276,7 @@ class NodeCalls:
             if call is not None:  # otherwise its caller has stopped waiting, or it was sent again
                 self._attempt(self._take_answer, call, part)
 
-    def _take_answer(self, call: Call, part: Part) -> None:
+    def _take_answer(self, call: RetriedCall, part: Part) -> None:
         if isinstance(part, bytes):
             self._lost_leader = self._lost_leader and call.method not in WRITES
             answer = without_repeats(call.method, part) if call.in_doubt else part
@@ -290,7 +290,7 @@ class NodeCalls:
             self._try(call, self._clock())
             self._woken.set()
 
-    def _refused(self, call: Call, refusal: Refusal, now_s: float) -> None:
+    def _refused(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
         self._leave_group(call)
         if call.refuse_try(refusal):
             call.not_before = now_s + call.pause_s(self._backoff)
@@ -301,18 +301,18 @@ class NodeCalls:
 
     # Endings
 
-    def _end(self, call: Call) -> None:
+    def _end(self, call: RetriedCall) -> None:
         self._calls.pop(call.number, None)
         if self._groups.held:
             self._groups.held.pop(call, None)
         if call.group is not None:
             self._leave_group(call)
 
-    def _leave_group(self, call: Call) -> None:
+    def _leave_group(self, call: RetriedCall) -> None:
         if self._groups.leave(call):
             self._woken.set()
 
-    def _fail(self, call: Call, error_for: ErrorFor) -> None:
+    def _fail(self, call: RetriedCall, error_for: ErrorFor) -> None:
         call.answer(call.explain(error_for))
 
     def _fail_all(self, error_for: ErrorFor) -> None:
@@ -374,11 +374,11 @@ class _Slice:
         return trio.current_time() < self.now_s + SLICE_S
 
 
-def _send_on(call: Call, caller: Caller) -> None:
+def _send_on(call: RetriedCall, caller: Caller) -> None:
     caller.send(call)
 
 
-def _waits_for_end_of(why_not: Refusal, call: Call) -> bool:
+def _waits_for_end_of(why_not: Refusal, call: RetriedCall) -> bool:
     """Return whether trying a call is useless while no write reaches a leader. Some reads need no leader."""
     return call.method in WRITES or (call.refusal is not None and call.refusal.reason == why_not.reason)
 

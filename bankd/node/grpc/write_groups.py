@@ -7,7 +7,7 @@ become the next group. A lone caller never waits for others.
 from collections import OrderedDict
 from typing import Final
 
-from bankd.node.grpc.call import Call, Group
+from bankd.node.grpc.call import Group, RetriedCall
 
 GROUPS_MAX: Final = 2  # one is on its way to the followers while the leader writes another
 GROUP_WRITES_MAX: Final = 256  # held writes join a group only up to this size
@@ -16,7 +16,7 @@ GROUP_WRITES_MAX: Final = 256  # held writes join a group only up to this size
 class WriteGroups:
     def __init__(self) -> None:
         self.next = Group()  # the node gets it with the next submit
-        self.held: OrderedDict[Call, None] = OrderedDict()  # the oldest first
+        self.held: OrderedDict[RetriedCall, None] = OrderedDict()  # the oldest first
         self._waiting = 0  # groups that wait for answers
 
     @property
@@ -29,7 +29,7 @@ class WriteGroups:
         """Whether a write that is held may join the next group."""
         return bool(self.held) and self._waiting < GROUPS_MAX and self.next.count < GROUP_WRITES_MAX
 
-    def join(self, call: Call) -> None:
+    def join(self, call: RetriedCall) -> None:
         call.group = self.next
         self.next.count += 1
 
@@ -38,7 +38,7 @@ class WriteGroups:
         self._waiting += 1
         self.next = Group()
 
-    def leave(self, call: Call) -> bool:
+    def leave(self, call: RetriedCall) -> bool:
         """Remove a call that was answered or given up. Return whether that makes room for writes that are held."""
         group, call.group = call.group, None
         if group is None:

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 import trio
 
-from bankd.core.replica.events import Call, Event
+from bankd.core.replica.events import Event, ReplicaCall
 from bankd.errors import ProtocolError, TlsFailed
 from bankd.node.io.fair_queue import FairQueue, Work
 from bankd.node.io.sender import FrameSender
@@ -37,12 +37,12 @@ class Outbox(Protocol):
 class Receiver:
     """The connections of one node, and what they have received since the last `submit`."""
 
-    def __init__(self, poller: Poller, submit: Callable[[list[Event], list[Call]], None]) -> None:
+    def __init__(self, poller: Poller, submit: Callable[[list[Event], list[ReplicaCall]], None]) -> None:
         """`submit` passes messages and calls to the loop."""
         self.poller = poller
         self.turns = FairQueue(self.submit)
         self.messages: list[Event] = []
-        self.calls: list[Call] = []
+        self.calls: list[ReplicaCall] = []
         self.unsent: dict[Outbox, None] = {}  # outboxes that the next `submit` flushes
         self._submit = submit
 

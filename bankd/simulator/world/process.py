@@ -18,7 +18,6 @@ from bankd.core.raft.ready import ConfigurationChanged, Refilled, Removed, Role,
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, ReplicaEvent, Reply, Result
 from bankd.core.replica.events import (
-    Call,
     Calls,
     ChangeCall,
     Event,
@@ -27,6 +26,7 @@ from bankd.core.replica.events import (
     PeerUnreachable,
     Persisted,
     ReadCall,
+    ReplicaCall,
     TransferLeadershipCall,
     UpgradeCall,
     WriteCall,
@@ -238,7 +238,7 @@ class Process:
     def raise_version(self, for_ns: int, answer: Callable[[Result], None]) -> None:
         self._take(UpgradeCall(ReplyTo(answer), self._deadline_ns(for_ns)))
 
-    def _take(self, call: Call) -> None:
+    def _take(self, call: ReplicaCall) -> None:
         self.receive(Calls((call,)))
 
     def _deadline_ns(self, for_ns: int) -> int:

@@ -7,7 +7,7 @@ from bankd.client.core.pending import Call, Request
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Code, OutcomeUnknown, Refusal
-from bankd.node.grpc.call import Call as GrpcCall
+from bankd.node.grpc.call import RetriedCall
 from bankd.wire.methods import WRITES, Method
 
 DENIED = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "no")
@@ -25,7 +25,7 @@ def of_client(method):
 
 
 def of_node(method):
-    return GrpcCall(method, b"", 1.0, print, ("", "", method in WRITES), b"")
+    return RetriedCall(method, b"", 1.0, print, ("", "", method in WRITES), b"")
 
 
 @pytest.mark.parametrize("make", [of_client, of_node])

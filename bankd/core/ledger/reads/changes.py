@@ -19,8 +19,8 @@ import attrs
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import (
     PAGE_RECORDS_MAX,
-    Change,
     ChangePosition,
+    ChangeRecord,
     ChangesPage,
     ListChanges,
     ListTransfers,
@@ -88,7 +88,7 @@ class Changes:
         for transfer, place, balance in zip(read.transfers, read.places, balances, strict=False):
             record = self._transfers.complete(transfer)
             place += self._openings_at(record.index) + 1
-            found.append(Change(ChangePosition(record.index, place), record, balance))
+            found.append(ChangeRecord(ChangePosition(record.index, place), record, balance))
         found.sort(key=attrgetter("position"))
         if len(found) > limit:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
@@ -137,15 +137,15 @@ class Changes:
         next_number = max(first_number + min(place, openings), OPENING_NUMBER + 1)  # that one was always there
         return next_number, min(row, self._first_row_behind(index))
 
-    def _opening(self, number: int, asked: int | None) -> Change:
+    def _opening(self, number: int, asked: int | None) -> ChangeRecord:
         account = self._accounts.as_opened(number)
         place = number - self._accounts.first_opened_at(account.created_index) + 1
         balance = None if asked is None else account.balance
-        return Change(ChangePosition(account.created_index, place), account, balance)
+        return ChangeRecord(ChangePosition(account.created_index, place), account, balance)
 
-    def _decided(self, page: TransfersPage) -> list[Change]:
+    def _decided(self, page: TransfersPage) -> list[ChangeRecord]:
         rows = zip(page.rows, page.records, page.balances or repeat(None), strict=False)
-        return [Change(self._position_behind(row), record, balance) for row, record, balance in rows]
+        return [ChangeRecord(self._position_behind(row), record, balance) for row, record, balance in rows]
 
     def _position_behind(self, row: int) -> ChangePosition:
         index, _ = self._transfers.runs.moment(row)

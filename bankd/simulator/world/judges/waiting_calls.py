@@ -15,12 +15,12 @@ import attrs
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Reply
 from bankd.core.replica.events import (
-    Call,
     Calls,
     ChangeCall,
     DigestCall,
     Event,
     ReadCall,
+    ReplicaCall,
     ReplyTo,
     Ticked,
     TransferLeadershipCall,
@@ -38,7 +38,7 @@ TRANSFERS_MAX: Final = 1
 CHANGES_MAX: Final = 16
 UPGRADES_MAX: Final = 16
 
-QUEUES: Final[dict[type[Call], str]] = {
+QUEUES: Final[dict[type[ReplicaCall], str]] = {
     WriteCall: "writes",
     ReadCall: "reads",
     DigestCall: "reads",
@@ -50,7 +50,7 @@ QUEUES: Final[dict[type[Call], str]] = {
 
 @attrs.define(eq=False)
 class WaitingCall:
-    call: Call
+    call: ReplicaCall
     known_index: LogIndex  # the highest index that any client knew when the call arrived
     arrived_ns: int
     late_tick: int | None = None  # when its deadline was first seen to have passed
@@ -69,7 +69,7 @@ class ProcessCalls:
     ticks: int = 0
     checked_tick: int = 0  # when deadlines were checked last
 
-    def take(self, calls: Sequence[Call], known_index: LogIndex, now_ns: int) -> None:
+    def take(self, calls: Sequence[ReplicaCall], known_index: LogIndex, now_ns: int) -> None:
         for call in calls:
             assert call.reply_to not in self.waiting, f"{call.reply_to!r} is used twice"
             waiting = self.waiting[call.reply_to] = WaitingCall(call, known_index, now_ns)

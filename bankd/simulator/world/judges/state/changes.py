@@ -8,7 +8,7 @@ from typing import Final
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.queries import Change, ChangePosition, ChangesPage, ListChanges, ListTransfers
+from bankd.core.ledger.queries import ChangePosition, ChangeRecord, ChangesPage, ListChanges, ListTransfers
 from bankd.simulator.reference.reads import comparable, first_difference, kinds_to_ask, listed
 from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
@@ -41,7 +41,7 @@ def check_changes(
         raise node.violation("K35", f"a watch of all kinds has {known.get(moved.position)}, and another one {moved}")
 
 
-def _changes(ledger: Ledger, history: HistoryFiles, kinds: tuple[LegKind, ...]) -> Iterator[Change]:
+def _changes(ledger: Ledger, history: HistoryFiles, kinds: tuple[LegKind, ...]) -> Iterator[ChangeRecord]:
     position, more = ChangePosition(LogIndex(1), 0), True
     while more:
         page = history.read(ledger, ListChanges(position, limit=PAGE_CHANGES, kinds=kinds))
@@ -50,13 +50,13 @@ def _changes(ledger: Ledger, history: HistoryFiles, kinds: tuple[LegKind, ...]) 
         position, more = page.position, page.more
 
 
-def _opened(changes: Sequence[Change]) -> list[AccountRecord]:
+def _opened(changes: Sequence[ChangeRecord]) -> list[AccountRecord]:
     return [change.record for change in changes if isinstance(change.record, AccountRecord)]
 
 
-def _decided(changes: Sequence[Change]) -> list[TransferRecord]:
+def _decided(changes: Sequence[ChangeRecord]) -> list[TransferRecord]:
     return [change.record for change in changes if isinstance(change.record, TransferRecord)]
 
 
-def _index(change: Change) -> LogIndex:
+def _index(change: ChangeRecord) -> LogIndex:
     return change.record.created_index if isinstance(change.record, AccountRecord) else change.record.index
