@@ -13,7 +13,7 @@ from bankd.address import join_address
 from bankd.client.core.arguments import read_mode, seconds
 from bankd.client.core.ids import check_id_prefix
 from bankd.client.retry import RetryPolicy
-from bankd.errors import CertificateUnusable, Refusal
+from bankd.errors import CertificateUnusable, Refusal, without_tokens
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, ReadMode
 from bankd.units import SECONDS_PER_UNIT, parse_quantity
 
@@ -82,7 +82,8 @@ def _load_credentials(options: "ClientOptions") -> "Credentials | None":
     try:
         return Credentials(CertificateFiles(*[str(path or "") for path in (ca, certificate, key)]))
     except CertificateUnusable as error:
-        raise ValueError(str(error)) from None
+        why = without_tokens(str(error))
+    raise ValueError(why)  # Within the handler, the first error would stay attached to it.
 
 
 def _wall_clock(options: "ClientOptions") -> Callable[[], int]:
@@ -95,6 +96,12 @@ def _time_limit(timeout_s: float) -> float:
 
 def _read_mode(read: ReadMode) -> ReadMode:
     return read_mode(read, None, LINEARIZABLE)
+
+
+def _refuse_token(what: str, text: str) -> None:
+    """Raise ValueError if the text has a token. Later errors would repeat it, and a host name would go to DNS."""
+    if without_tokens(text) != text:
+        raise ValueError(f"{what} must not contain a token (pass it as token=)")
 
 
 def parse_endpoints(endpoints: str | Sequence[str]) -> tuple[str, ...]:
@@ -114,6 +121,7 @@ def parse_endpoints(endpoints: str | Sequence[str]) -> tuple[str, ...]:
 
 def split_address(text: str) -> tuple[str, int]:
     """Return the host and the port of "host", "host:port", "[v6]" or "[v6]:port". Raises ValueError."""
+    _refuse_token("an endpoint", text)
     return address.split_address(text, DEFAULT_PORT)
 
 
@@ -147,6 +155,8 @@ class ClientOptions:
     shared_folder: SharedFolder | None = attrs.field(init=False, default=attrs.Factory(_shared_folder, takes_self=True))
 
     def __attrs_post_init__(self) -> None:
+        if self.token and re.search("[\ud800-\udfff]", self.token):  # A UnicodeEncodeError would hold the token.
+            raise ValueError("the token is not valid text (copy it again)")
         if self.token and self.credentials is None and not all(map(address.is_loopback, self.endpoints)):
             raise ValueError("a token is sent only with TLS, or to this machine: give ca, the CA of the cluster")
 
@@ -176,6 +186,7 @@ def parse_url(url: str, **overrides: object) -> dict[str, Any]:
     """
     from urllib.parse import parse_qsl, unquote  # most programs do without it
 
+    _refuse_token("a URL", url)
     # urllib expects one host. Given several IPv6 addresses in brackets, it would take only the first.
     parts = re.fullmatch(rf"(?i:{SCHEME})://([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#.*)?", url.strip())
     if parts is None:

@@ -6,6 +6,7 @@ import pytest
 
 from bankd.auth.callers import make_token
 from bankd.cli import main
+from bankd.client import SyncBankClient
 from bankd.errors import BankError, without_tokens
 from bankd.process.logging_setup import JsonFormatter, TextFormatter
 from tests.bankctl.harness import bankctl
@@ -52,3 +53,20 @@ def test_the_error_of_a_call_does_not_repeat_it():
 )
 def test_metrics_and_ids_of_accounts_stay(text):
     assert without_tokens(text) == text
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: SyncBankClient(f"{TOKEN}@127.0.0.1"),
+        lambda: SyncBankClient("127.0.0.1", ca=TOKEN),
+        lambda: SyncBankClient("127.0.0.1", token=f"{TOKEN}\udcff"),
+        lambda: SyncBankClient.from_url(f"banks://127.0.0.1?token={TOKEN}"),
+        lambda: SyncBankClient.from_url(f"bank://127.0.0.1?{TOKEN}"),
+        lambda: SyncBankClient.from_url(f"bank://127.0.0.1?timeout={TOKEN}"),
+    ],
+)
+def test_a_client_does_not_repeat_it(make):
+    with pytest.raises(ValueError, match=r"token|hidden") as caught:
+        make()
+    assert SECRET not in f"{caught.value!r} {caught.value.__context__!r}"
