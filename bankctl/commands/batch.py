@@ -7,6 +7,7 @@ code is that of the worst row.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import date
 from typing import Unpack
 
 import attrs
@@ -28,6 +29,7 @@ from bankctl.commands import dry_run as dry
 from bankctl.confirmation import wants_confirmation
 from bankctl.errors import CommandFailed, Reached, usage
 from bankctl.lookups import Lookups
+from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Exit, Unavailable
@@ -67,6 +69,8 @@ def batch(
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
+        days = {payment.value_date for payment in payments if payment.value_date}
+        warn_of_value_dates(context.printer, map(date.fromisoformat, days))
         if run and payments and all(payment.tx_id for payment in payments):
             raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
         if run and len(f"{context.id_prefix}{run}".encode()) > NAMES_BYTES_MAX:

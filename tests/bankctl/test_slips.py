@@ -151,6 +151,14 @@ def test_a_value_date_more_than_a_year_ahead_has_a_warning(ask, line):
 
 
 @pytest.mark.parametrize("flag", ["", "--dry-run"])
+def test_a_file_with_value_dates_far_ahead_has_one_warning(ask, tmp_path, flag):
+    rows = [f"acct1,acct2,1.00,{day}" for day in ("2923-11-30", "", "2023-11-30", "2823-11-30")]
+    (tmp_path / "pay.csv").write_text("\n".join(["from,to,amount,value_date", *rows]))
+    ran = ask(f"batch {tmp_path}/pay.csv -q {flag}")
+    assert (ran.exit, ran.err) == (Exit.OK, "warning: the value date 2923-11-30 is more than a year ahead\n")
+
+
+@pytest.mark.parametrize("flag", ["", "--dry-run"])
 def test_an_upgrade_of_nodes_that_are_all_old_has_a_warning(server, ask, flag):
     server.reads = server.bank.version = HOLDS_SINCE
     ran = ask(f"cluster upgrade {flag}")
