@@ -163,15 +163,7 @@ def open_disk(
         if identity.id_given:
             config = as_joining(config)
         found = Found(node_id=config.node.id, voters=_voters(config, peers, None))
-        if loss is not None:
-            decision = decide_start(attrs.evolve(found, loss=loss))
-            _raise_refusal(decision, loss)
-            is_void, copied = decision.state_is_void, loss.copied
-            set_log_aside(disk, data_dir.path, identity, options, str(loss), state_is_void=is_void, copied=copied)
-        refill = read_marker(disk, data_dir.path)
-        if refill is not None and not is_set_aside(disk, data_dir.path, refill):
-            _raise_refusal_of_marker(decide_start(attrs.evolve(found, unfinished=refill)), data_dir.path / REFILL)
-            refill = finish_setting_aside(disk, data_dir.path, identity, options, refill)
+        refill = _set_aside_after_loss(disk, data_dir, options, found, loss)
         start = NewStart(new_u64() or 1, boots_seen, refilling=refill is not None)
         min_free_bytes = _min_free_bytes(config.storage, disk, data_dir.path)
         reserve_bytes = int(min_free_bytes * LOG_SHARE)
@@ -227,6 +219,24 @@ def _saying_room_needed(config: Config, disk: Disk) -> Iterator[None]:
                 f"{error}; the bank needs {byte_size(START_BYTES)} free to open, and {for_writes} to take writes",
             )
         raise
+
+
+def _set_aside_after_loss(
+    disk: Disk, data_dir: DataDir, options: WalOptions, found: Found, loss: MustRefill | None
+) -> RefillMarker | None:
+    """Set the log aside if data was lost, or finish that after a crash. Return why the node must be refilled."""
+    path, identity = data_dir.path, data_dir.identity
+    if loss is not None:
+        decision = decide_start(attrs.evolve(found, loss=loss))
+        _raise_refusal(decision, loss)
+        set_log_aside(
+            disk, path, identity, options, str(loss), state_is_void=decision.state_is_void, copied=loss.copied
+        )
+    refill = read_marker(disk, path)
+    if refill is None or is_set_aside(disk, path, refill):
+        return refill
+    _raise_refusal_of_marker(decide_start(attrs.evolve(found, unfinished=refill)), path / REFILL)
+    return finish_setting_aside(disk, path, identity, options, refill)
 
 
 def wal_options(config: Config, new_nonce: Callable[[], int]) -> WalOptions:

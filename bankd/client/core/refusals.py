@@ -120,9 +120,14 @@ def _limit_cause(row: Transfer, use: LimitUse, unit: str) -> str:
 
 
 def _cause(row: Transfer, reason: Reason) -> str:
-    source, target, needed = row.source, row.target, _needed(row)
-    either = f"{source} or {target}" if target else source
+    either = f"{row.source} or {row.target}" if row.target else row.source
     unit = f"(minor units of {row.currency})" if row.currency else "(minor units)"
+    return _cause_in_money(row, reason, either, unit) or _other_cause(row, reason, either, unit)
+
+
+def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> str | None:
+    """Explain a refusal by a bound, a velocity limit, a reversal or a hold. Return None for any other reason."""
+    source, target, needed = row.source, row.target, _needed(row)
     match reason:
         case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
             return f"{source} had less than the {needed} needed {unit}"
@@ -132,8 +137,6 @@ def _cause(row: Transfer, reason: Reason) -> str:
             return f"{source} had {row.available} that no other hold had reserved, {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS:
             return f"{source} had {row.available}, {row.amount} needed {unit}"
-        case Reason.INVALID_ACCOUNT:
-            return f"{' and '.join(row.missing) or either} did not exist"
         case Reason.INVALID_REVERSAL if not row.available:
             return (
                 f"nothing of transfer {row.reverses} could be reversed (all was returned, it had the limit of "
@@ -141,6 +144,32 @@ def _cause(row: Transfer, reason: Reason) -> str:
             )
         case Reason.INVALID_REVERSAL:
             return f"{row.available} of transfer {row.reverses} was left to reverse, {row.amount} needed {unit}"
+        case Reason.CEILING_EXCEEDED:
+            return f"{target} had room for {row.available} below its ceiling, {needed} needed {unit}"
+        case Reason.HOLD_NOT_OPEN:
+            return f"hold {row.hold} was not open (it had ended or expired, was never placed, or has other accounts)"
+        case Reason.HOLD_EXCEEDED:
+            return f"hold {row.hold} had {row.available} left, {needed} needed {unit}"
+        case Reason.TOO_MANY_HOLDS:
+            return (
+                f"the bank had its limit of {HOLDS_MAX} open holds, or {HOLDS_MAX - HOLDS_RESERVED} of which this "
+                f"caller had {CALLER_HOLDS_FEW} or more (capture or release some)"
+            )
+        case Reason.TOO_MANY_HOLD_PARTS:
+            return (
+                f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit "
+                "(the next one must end it)"
+            )
+        case Reason.VELOCITY_EXCEEDED:
+            return _limit_cause(row, row.exceeded, unit) if row.exceeded else f"a velocity limit of {either} refused"
+    return None
+
+
+def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
+    source, target = row.source, row.target
+    match reason:
+        case Reason.INVALID_ACCOUNT:
+            return f"{' and '.join(row.missing) or either} did not exist"
         case Reason.ACCOUNT_CLOSED:
             return f"{either} was closed"
         case Reason.CURRENCY_MISMATCH if row.currency:
@@ -149,8 +178,6 @@ def _cause(row: Transfer, reason: Reason) -> str:
             return f"{either} did not have the default currency (name the currency of both accounts)"
         case Reason.ACCOUNT_FROZEN:
             return f"{source} allowed no debits, or {target} no credits"
-        case Reason.CEILING_EXCEEDED:
-            return f"{target} had room for {row.available} below its ceiling, {needed} needed {unit}"
         case Reason.OTHER_LEG_REFUSED:
             return f"{'a' if row.kind is LegKind.TRANSACTION else 'another'} leg of the transaction was refused"
         case Reason.CHECK_FAILED:
@@ -172,22 +199,6 @@ def _cause(row: Transfer, reason: Reason) -> str:
             return f"the bank had {row.currency} already, with another exponent or as its default currency"
         case Reason.TOO_MANY_CURRENCIES:
             return f"the bank had {CURRENCIES_MAX} currencies already, which is the limit"
-        case Reason.HOLD_NOT_OPEN:
-            return f"hold {row.hold} was not open (it had ended or expired, was never placed, or has other accounts)"
-        case Reason.HOLD_EXCEEDED:
-            return f"hold {row.hold} had {row.available} left, {needed} needed {unit}"
-        case Reason.TOO_MANY_HOLDS:
-            return (
-                f"the bank had its limit of {HOLDS_MAX} open holds, or {HOLDS_MAX - HOLDS_RESERVED} of which this "
-                f"caller had {CALLER_HOLDS_FEW} or more (capture or release some)"
-            )
-        case Reason.TOO_MANY_HOLD_PARTS:
-            return (
-                f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit "
-                "(the next one must end it)"
-            )
-        case Reason.VELOCITY_EXCEEDED:
-            return _limit_cause(row, row.exceeded, unit) if row.exceeded else f"a velocity limit of {either} refused"
         case Reason.PERIOD_CLOSED:
             return f"the value date {row.value_date} was in a closed period (use a later one, and a new id)"
         case Reason.PERIOD_NOT_OVER:
