@@ -168,14 +168,15 @@ class BankOperations(Client, Protocol):
             return header_of(reversal)
         amount = await _rest(self, first, tx_id, left_s) if amount is None else money("amount", amount)
         reversals.check_left(first, amount)
-        tx_id, back = id_or_new(self, tx_id), (first.target, first.source, amount)
+        tx_id, source, target = id_or_new(self, tx_id), first.target, first.source
         if value_date is None and force is False:  # a plain transfer, which older clusters take, too
             row = calls.transfer_row(
-                *back, tx_id, memo=memo, reference=reference, reverses=first.tx_id, currency=first.currency
-            )
+                source, target, amount, tx_id, memo=memo, reference=reference, reverses=first.tx_id,
+                currency=first.currency,
+            )  # fmt: skip
             done = await self._driver.run_row(row, left_s())
         else:
-            leg = legs.transfer(*back, currency=first.currency, reverses=first.tx_id, force=force)
+            leg = legs.transfer(source, target, amount, currency=first.currency, reverses=first.tx_id, force=force)
             alone = transaction_row([leg], tx_id, memo, reference, value_date, None)
             [done] = (await self._driver.run_row(alone, left_s())).legs
         if done.error is not None:

@@ -62,11 +62,12 @@ class HoldOperations(Client, Protocol):
         [done] = (await self._driver.run_row(row, self._options.limit_s(timeout_s))).legs
         if done.error is not None:
             raise done.error
-        held = done.held
+        state, reserved = _OPEN if done.held else HoldState.EMPTY, done.held
+        captured = released = expired = 0
         return new_hold(
-            *(done.tx_id, done.source, done.target, _OPEN if held else HoldState.EMPTY, held, held, 0, 0, 0),
-            *(done.time_ns, done.expires_ns, done.currency, done.exponent, "", done.repeated, done.index),
-        )
+            done.tx_id, done.source, done.target, state, reserved, done.held, captured, released, expired, done.time_ns,
+            done.expires_ns, done.currency, done.exponent, caller="", repeated=done.repeated, index=done.index,
+        )  # fmt: skip
 
     async def capture(
         self: Client,

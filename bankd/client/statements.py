@@ -350,7 +350,11 @@ class StatementReader:
     def _statement(self, opening: int, lines: list[StatementLine], index: int) -> Statement:
         account, until_ns = self._account, self._period.until_ns
         return Statement(
-            *(account.account, account.currency, account.exponent, self._period.since_ns, until_ns),
+            account.account,
+            account.currency,
+            account.exponent,
+            self._period.since_ns,
+            until_ns,
             opening_balance=opening,
             lines=tuple(lines),
             closing_balance=lines[-1].balance if lines else opening,

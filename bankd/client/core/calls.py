@@ -73,7 +73,8 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
         created = codec.decode_create_account(body)
         if not created.success:
             raise to_error(not_opened(account, created))
-        return Account(account, initial_balance, initial_balance, created.index, 0, created.index, created.repeated)
+        balance, created_ns = initial_balance, 0
+        return Account(account, balance, initial_balance, created.index, created_ns, created.index, created.repeated)
 
     body = codec.encode_create_account(account, initial_balance, request_id)
     return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
@@ -151,7 +152,7 @@ def list_accounts(
         next_after = page.next_after or (page.records[-1].account if page.more and page.records else "")
         if balances_only or at.time_ns:
             accounts = tuple([past_account_of(record, index, page.provisional) for record in page.records])
-            return AccountsPage(accounts, page.more, index, age_ms, next_after, 0, page.provisional)
+            return AccountsPage(accounts, page.more, index, age_ms, next_after, provisional=page.provisional)
         accounts = tuple(account_of(record, index) for record in page.records)
         return AccountsPage(accounts, page.more, index, age_ms, next_after, page.holds_index)
 

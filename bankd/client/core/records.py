@@ -22,7 +22,6 @@ _AS_THEY_ARE: Final = frozenset(
 )
 _FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
-_UNKNOWN: Final = (None,) * 8  # the fields of an `Account` from `floor` to `velocity`
 _new_account: Final = fast_maker(Account)
 
 
@@ -73,9 +72,13 @@ def fields_of(values: Values) -> dict[str, Any]:
 
 def past_account_of(record: AccountRecord, index: int, provisional: bool) -> Account:
     """Return an account of a past moment, whose settings and holds are not known."""
-    opened = (record.initial_balance, record.created_index, record.created_ns)
-    currency = (record.currency.code, record.currency.exponent)
-    return _new_account(record.account, record.balance, *opened, index, False, *currency, *_UNKNOWN, provisional)
+    floor = ceiling = state = labels = updated_index = held = incoming = velocity = None
+    repeated, currency = False, record.currency
+    return _new_account(
+        record.account, record.balance, record.initial_balance, record.created_index, record.created_ns, index,
+        repeated, currency.code, currency.exponent, floor, ceiling, state, labels, updated_index, held, incoming,
+        velocity, provisional,
+    )  # fmt: skip
 
 
 def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
@@ -89,8 +92,11 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
     if record.reversed or record.reversals or record.missing:
         fields |= {"reversed": record.reversed, "reversals": record.reversals, "missing": record.missing}
-    row = (record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns)
-    return with_refusal(new_transfer(*row, record.available, balance=balance, **fields), record.reason)
+    row = new_transfer(
+        record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns,
+        record.available, balance=balance, **fields,
+    )  # fmt: skip
+    return with_refusal(row, record.reason)
 
 
 def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
@@ -112,10 +118,10 @@ def transaction_of(records: Sequence[TransferRecord]) -> Transaction:
     first, legs = rows[0], tuple(rows[1:] or rows)
     causes = [leg for leg in legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
     decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
-    notes = (first.memo, first.reference, first.value_date, first.labels, first.caller)
     return new_transaction(
-        first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, *notes
-    )
+        first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, first.memo,
+        first.reference, first.value_date, first.labels, first.caller,
+    )  # fmt: skip
 
 
 def header_of(transaction: Transaction) -> Transfer:
@@ -124,7 +130,13 @@ def header_of(transaction: Transaction) -> Transfer:
         return transaction.legs[0]
     same = ("memo", "reference", "value_date", "labels", "caller", "repeated")
     return new_transfer(
-        *(transaction.tx_id, "", "", 0, transaction.status, transaction.index, transaction.time_ns),
+        transaction.tx_id,
+        source="",
+        target="",
+        amount=0,
+        status=transaction.status,
+        index=transaction.index,
+        time_ns=transaction.time_ns,
         kind=LegKind.TRANSACTION,
         legs=len(transaction.legs),
         **{name: getattr(transaction, name) for name in same},
@@ -132,18 +144,17 @@ def header_of(transaction: Transaction) -> Transfer:
 
 
 def account_of(record: AccountRecord, index: int) -> Account:
-    opened = (record.account, record.balance, record.initial_balance, record.created_index, record.created_ns)
-    currency = record.currency
-    settings = (record.floor, record.ceiling, record.state, labels_of(record.labels), record.updated_index)
-    holds = (record.held, record.incoming, record.velocity)
-    return _new_account(*opened, index, False, currency.code, currency.exponent, *settings, *holds)
+    repeated, currency = False, record.currency
+    return _new_account(
+        record.account, record.balance, record.initial_balance, record.created_index, record.created_ns, index,
+        repeated, currency.code, currency.exponent, record.floor, record.ceiling, record.state,
+        labels_of(record.labels), record.updated_index, record.held, record.incoming, record.velocity,
+    )  # fmt: skip
 
 
 def hold_of(record: HoldRecord, index: int, rows: Sequence[TransferRecord] = ()) -> Hold:
-    figures = (record.amount, record.held, record.captured, record.released, record.expired)
     return new_hold(
-        *(record.hold_id, record.source, record.target, record.state, *figures, record.created_ns),
-        *(record.expires_ns or None, record.currency.code, record.currency.exponent, record.caller),
-        index=index,
-        rows=tuple(map(transfer_of, rows)),
-    )
+        record.hold_id, record.source, record.target, record.state, record.amount, record.held, record.captured,
+        record.released, record.expired, record.created_ns, record.expires_ns or None, record.currency.code,
+        record.currency.exponent, record.caller, index=index, rows=tuple(map(transfer_of, rows)),
+    )  # fmt: skip

@@ -184,11 +184,15 @@ def _transaction(
     rows: list[Transfer],
     error: BankError | None,
 ) -> Transaction:
-    outcome = (sent.tx_id, status, done.index, done.time_ns, tuple(rows), error, done.leg)
+    tx_id, index, time_ns, legs = sent.tx_id, done.index, done.time_ns, tuple(rows)
     if len(rows) == 1:  # its only row records both, and the notes of the leg win
         [row] = rows
-        return new_transaction(*outcome, row.memo, row.reference, row.value_date, row.labels, repeated=done.repeated)
-    return new_transaction(*outcome, repeated=done.repeated, **(fields_of(sent.values) if sent.values else NO_VALUES))
+        return new_transaction(
+            tx_id, status, index, time_ns, legs, error, done.leg, row.memo, row.reference, row.value_date, row.labels,
+            repeated=done.repeated,
+        )  # fmt: skip
+    notes = fields_of(sent.values) if sent.values else NO_VALUES
+    return new_transaction(tx_id, status, index, time_ns, legs, error, done.leg, repeated=done.repeated, **notes)
 
 
 def _rows(

@@ -65,5 +65,6 @@ def _transaction(part: SubmitTransfers, row: int, day: str, first_row: int) -> T
 
 
 def _detail(done: TransactionDone) -> RowDetail:
-    found = (done.available, done.differs, done.missing, done.repeated, done.reason, done.exceeded)
-    return RowDetail(done.index, done.time_ns, *found)
+    return RowDetail(
+        done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, done.reason, done.exceeded
+    )
