@@ -26,11 +26,11 @@ def main():
     parser.add_argument(
         "--count", type=int, default=SEEDS_MAX, metavar="N", help=f"so many seeds at most; default: {SEEDS_MAX}"
     )
-    parser.add_argument("--level", choices=LEVELS, help="of the seeds; default: the bug's")
+    parser.add_argument("--level", choices=LEVELS, help="of the seeds; default: the bug's. With --all: only its bugs")
     parser.add_argument("--json", action="store_true", help="one line for programs")
     options = parser.parse_args()
     if options.all:
-        return hunt_all(options.count)
+        return hunt_all(options.count, LEVELS.get(options.level))
     return hunt(options)
 
 

@@ -53,17 +53,18 @@ def searched(bug, count, seed):
     return again or hunted(bug.name, first=1, count=count, level=bug.level)
 
 
-def hunt_all(count):
-    """Search for all bugs and renew the table.
+def hunt_all(count, only_level=None):
+    """Search for all bugs, or for those of one level, and renew their rows of the table.
 
     Returns how many were not found, or are also found in the shipped program.
 
     A bug that is still found at its seed keeps it.
     """
     began_s, recorded, found, faults = time.monotonic(), read_table(), {}, []
+    bugs = [bug for bug in BUGS.values() if only_level in (None, bug.level)]
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         seeds = {name: finding.seed for name, (_, _, finding) in recorded.items()}
-        searches = {pool.submit(searched, bug, count, seeds.get(bug.name)): bug for bug in BUGS.values()}
+        searches = {pool.submit(searched, bug, count, seeds.get(bug.name)): bug for bug in bugs}
         for search in as_completed(searches):
             bug, finding = searches[search], search.result()
             print(f"{bug.name}: {finding or 'not found'}", flush=True)
@@ -75,8 +76,9 @@ def hunt_all(count):
         finding = hunted(NONE, first=seed, count=1, level=level)
         if finding is not None:
             faults.append(f"seed {seed} of level {level} is not clean without a bug: {finding}")
-    write_table(found)
-    print(*faults, f"{len(found)} of {len(BUGS)} found in {time.monotonic() - began_s:.0f} s", sep="\n")
+    others = {name: finding for name, (_, level, finding) in read_table().items() if only_level not in (None, level)}
+    write_table(others | found)
+    print(*faults, f"{len(found)} of {len(bugs)} found in {time.monotonic() - began_s:.0f} s", sep="\n")
     return len(faults)
 
 
