@@ -317,6 +317,9 @@ class AimedWithPeriods(AimedWithHolds):
         return around(closings[-1][0] if closings else self._today(), -40, 0, 0, 1, 1, 2, 400)
 
     def _hold_legs(self):
+        for day in around(self._today(), -1, 0):
+            if abs(day_over_ns(day) - self.bank.time_ns) <= 1 and self._one_in(2):
+                return [make_leg(LegKind.CLOSE_PERIOD, last_day=day)]
         if self._one_in(4):
             return list(closing_legs(self._stream, self._pick(around(self._today(), -3, -2, -1, -1, -1, 0, 0, 1))))
         legs = super()._hold_legs()
