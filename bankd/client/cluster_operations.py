@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
-from bankd.client.core import calls, cluster_calls, upgrade
+from bankd.client.core import calls, cluster_calls
 from bankd.client.core.pending import Call
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
@@ -173,9 +173,9 @@ class ClusterOperations(Client, Protocol):
         answers = await _statuses(self, min(left_s() / 2, STATUS_S_MAX))
         statuses = [answer for _, answer in answers if isinstance(answer, NodeStatus)]
         statuses = statuses or [await _run(self, cluster_calls.node_status(), None, left_s())]
-        version = upgrade.check_programs(statuses)
+        version = cluster_calls.check_programs(statuses)
         if dry_run:
-            upgrade.check_members(statuses, version)
+            cluster_calls.check_members(statuses, version)
             return ClusterVersion(version, LogIndex(index))
         return await _run(self, cluster_calls.upgrade(), None, left_s())
 
