@@ -63,7 +63,7 @@ class FrameKind(IntEnum):
     PONG = 9
     GOAWAY = 10  # asks for no new requests on this connection
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
-    CHECKED = 12  # between peers, a write with its origin (origins.py); only for nodes with Feature.TRANSACTIONS
+    CHECKED = 12  # between peers, a write with its origin (peers/origins.py); only for nodes with Feature.TRANSACTIONS
 
 
 # Those of every call. Python 3.11 finds a global several times as fast as a member of an enum.

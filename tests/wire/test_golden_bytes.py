@@ -17,7 +17,7 @@ from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
-from bankd.wire.origins import join_checked, origin_of
+from bankd.wire.peers.origins import join_checked, origin_of
 from bankd.wire.peers.raft_codec import encode_message
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import Write, decode_request

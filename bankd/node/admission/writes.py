@@ -1,4 +1,4 @@
-"""Check a write against its caller's rights, and make the origin that goes with it (wire/origins.py).
+"""Check a write against its caller's rights, and make the origin that goes with it (wire/peers/origins.py).
 
 The write of a teller, a manager or a tenant must be decoded for that. That of another admin is not, so a follower
 forwards it unread.
@@ -14,7 +14,7 @@ from bankd.core.versions import Versions
 from bankd.errors import Refusal
 from bankd.wire.dry_run import METHODS
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.origins import encode_origin, origin_of
+from bankd.wire.peers.origins import encode_origin, origin_of
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write, decode_request, too_large
 

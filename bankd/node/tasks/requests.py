@@ -36,7 +36,7 @@ from bankd.types import NodeId
 from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import RAFT, Method
-from bankd.wire.origins import split_checked
+from bankd.wire.peers.origins import split_checked
 from bankd.wire.peers.raft_codec import decode_message
 
 TURN_REQUESTS_MAX: Final = 64  # after so many, other callers have their turn; most calls take some 20 microseconds

@@ -5,7 +5,7 @@ log, traces and counters apply to both protocols. `Session.take` refuses a call,
 in the node's receiver, which submits the calls of all sessions to the loop together.
 
 A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
-The name of an authenticated caller goes beside them, as the origin of its write (wire/origins.py).
+The name of an authenticated caller goes beside them, as the origin of its write (wire/peers/origins.py).
 """
 
 from functools import partial
@@ -44,7 +44,7 @@ from bankd.wire.operator_calls import (
     TriggerSnapshot,
     UpgradeCluster,
 )
-from bankd.wire.origins import join_checked
+from bankd.wire.peers.origins import join_checked
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write, decode_request
 from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW

@@ -13,7 +13,7 @@ from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.methods import Method
-from bankd.wire.origins import encode_origin
+from bankd.wire.peers.origins import encode_origin
 from bankd.wire.transactions import transactions_request
 
 # The questions and kinds of rows that came after transactions, with their cluster versions.

@@ -1,1 +1,1 @@
-"""Encode and decode the messages that nodes send each other: those of Raft, and gossip."""
+"""Encode and decode the messages that nodes send each other: those of Raft, gossip, and the origins of writes."""

@@ -14,7 +14,7 @@ from bankd.types import LegKind, Reason
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import CHECKED, FRAME_BYTES_MAX, HEADER_BYTES, encode_frame
 from bankd.wire.methods import Method
-from bankd.wire.origins import join_checked, origin_of, split_checked
+from bankd.wire.peers.origins import join_checked, origin_of, split_checked
 from bankd.wire.transactions import decode_transactions_done, transactions_request
 from tests.in_process.harness.world import NODES
 from tests.node.admission.test_access import CREATE, TOKENS, connect, install, protect, reason, wait_version
