@@ -3,7 +3,8 @@
 Both keep their files in the same folder, and take turns in each round. SQLite runs in WAL mode with
 `synchronous=FULL`, so each of its commits is one sync, as a lone transfer of the bank is.
 
-Threads share the bank. In SQLite each has a connection of its own, and waits for the write lock as long as it takes.
+Threads and processes share the bank. In SQLite each has a connection of its own, and waits for the write lock as long
+as it takes. A host is killed in a new bank, which has a few thousand transfers by then.
 """
 
 import argparse
@@ -15,20 +16,22 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from bankd.embedded import open_bank
 from bench import page
+from bench.processes import PROCESSES, Workers
 from bench.table import Table
-from bench.threads import ACCOUNTS, THREADS, Transfer, add_loads, measure_threads
+from bench.threads import ACCOUNTS, THREADS, WARM_UP_S, Transfer, add_loads, measure_threads
 from bench.workloads import OPENING, account, pair
 
 WARM_UP: Final = 200
 LOAD_S: Final = 2.0  # of each in a round
+TAKEOVER_LOAD_S: Final = 0.5
 BUSY_S_MAX: Final = 60.0
 
 SETTINGS: Final = """
@@ -114,6 +117,38 @@ def compare_threads(table: Table, transfer: Transfer, sqlite_path: Path, rounds:
             add_loads(table, f"{THREADS} threads", ours, "SQLite", theirs)
 
 
+@contextmanager
+def shared_bank(folder: Path) -> Iterator[Transfer]:
+    with open_bank(folder, shared=True) as bank:
+        for number in range(ACCOUNTS):
+            bank.create_account(account(number), initial_balance=OPENING, request_id=account(number))
+        yield bank.transfer
+
+
+@contextmanager
+def shared_sqlite(path: Path) -> Iterator[Transfer]:
+    with closing(connect_sqlite(path)) as database:
+        yield partial(transfer_in_sqlite, database)
+
+
+def compare_processes(table: Table, folder: Path, rounds: int) -> None:
+    open_sqlite(folder / "shared.db").close()
+    sides = {"bank": partial(shared_bank, folder / "shared"), "SQLite": partial(shared_sqlite, folder / "shared.db")}
+    with closing(Workers(sides)) as workers:
+        for side in sides:
+            workers.measure(side, WARM_UP_S)
+        for _ in range(rounds):
+            ours, theirs = (workers.measure(side, LOAD_S) for side in sides)
+            add_loads(table, f"{PROCESSES} processes", ours, "SQLite", theirs)
+
+
+def measure_takeovers(table: Table, folder: Path, rounds: int) -> None:
+    with closing(Workers({"bank": partial(shared_bank, folder)})) as workers:
+        for _ in range(rounds):
+            load = workers.measure("bank", TAKEOVER_LOAD_S, victim=lambda: int((folder / "LOCK").read_text()))
+            table.add(f"{PROCESSES} processes, longest wait if the host is killed", "ms", load.longest_wait_ms)
+
+
 def compare(folder: Path, rounds: int, transfers: int) -> str:
     table = Table()
     with open_bank(folder / "bank") as bank, closing(open_sqlite(folder / "sqlite.db")) as database:
@@ -128,6 +163,8 @@ def compare(folder: Path, rounds: int, transfers: int) -> str:
                 table.add(f"transfer, {what}", "us", ours[what], "SQLite", theirs[what])
                 table.add(f"the same in SQLite, {what}", "us", theirs[what])
         compare_threads(table, bank.transfer, folder / "sqlite.db", rounds)
+    compare_processes(table, folder, rounds)
+    measure_takeovers(table, folder / "killed", rounds)
     for number in range(rounds):
         printed = subprocess.check_output([sys.executable, "-c", FIRST_TRANSFER, folder / f"new-{number}"])
         import_s, first_s = map(float, printed.split())
