@@ -158,6 +158,16 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
         assert folder.exists() == (then != "nothing")
 
 
+def test_folder_that_is_deleted_under_its_host_takes_no_more_writes(folder):
+    with share(folder) as host, share(folder) as guest:
+        guest.transfer("ann", "bob", 1)
+        shutil.rmtree(folder)
+        for bank in (guest, host):
+            with pytest.raises((OutcomeUnknown, Unavailable), match="deleted, moved or replaced"):
+                bank.transfer("ann", "bob", 1)
+    assert not folder.exists()
+
+
 def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeypatch):
     with share(folder) as host, share(folder) as guest:
         with unanswered_transfer(host, guest, monkeypatch) as paying:
