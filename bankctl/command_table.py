@@ -66,7 +66,7 @@ OUTPUT_SUMMARY: Final = (
 GLOBAL_FLAGS: Final = (
     Flag("--context", "a saved context to use this time (default: the one in use)", "NAME", default="", env="BANKCTL_CONTEXT"),
     Flag("--endpoints", "addresses of nodes; one that answers is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
-    Flag("--data", "use the bank in this folder, without a server; no other process may have it open", "DIR"),
+    Flag("--data", "use the bank in this folder, without a server; other processes may have it open with shared=True", "DIR"),
     Flag("--cluster", "fail if the cluster has another name", "NAME", default="", env="BANKCTL_CLUSTER"),
     Flag("--ca", "use TLS; a PEM file with the CA of the cluster", "FILE", default="", env="BANKCTL_CA"),
     Flag("--certificate", "a PEM file with your client certificate; needs --key", "FILE", default="", env="BANKCTL_CERTIFICATE"),
