@@ -12,11 +12,11 @@ import os
 import re
 import select
 import sys
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
 
+from bankd.client.drivers.clocks import time_of_day_ns
 from bankd.client.options import SCHEME, TIMEOUT_S, FilePath
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
@@ -122,7 +122,7 @@ def make_node(
     listen: str | None = None,
     settings: Mapping[str, object] | None = None,
     cluster: str | None = None,
-    clock_ns: Callable[[], int] = time.time_ns,
+    clock_ns: Callable[[], int] = time_of_day_ns,
 ) -> "EmbeddedNode":
     """Return the node of a folder or of ":memory:", not opened yet. This is for tools that make their own clients.
 

@@ -6,6 +6,7 @@ It differs from the environment of `bankd serve` in these points:
 - The node changes nothing that the whole process shares: not the garbage collector, and not the limit of open files.
   It sends nothing to systemd, which would take that for the program's own state.
 - A forked child keeps neither the lock of the folder nor the node's files and sockets (forks.py).
+- Its timers keep running while a test of the program freezes time.
 - Only a bank of one node starts. A member of a cluster needs the ports and certificates that its peers expect.
 """
 
@@ -21,6 +22,7 @@ from typing import Final, Never
 import attrs
 import trio
 
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.options import DEFAULT_ENDPOINT, SCHEME
 from bankd.embedded import forks
 from bankd.errors import CannotEmbed
@@ -37,6 +39,19 @@ from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.lock import OsLock
 
 BUFFER_BYTES: Final = 256 * 1024  # of each socket of a pair; with less, a batch takes many turns of the two threads
+
+
+class RealClock(trio.abc.Clock):
+    """The clock of the node's event loop. freezegun would stop the one that trio brings."""
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        return real_monotonic()
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - real_monotonic()
 
 
 class PairListener(trio.abc.Listener[Transport]):

@@ -15,7 +15,6 @@ import atexit
 import logging
 import os
 import threading
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -24,9 +23,10 @@ from typing import Final
 
 import trio
 
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.config import Config
 from bankd.embedded import forks
-from bankd.embedded.environment import FolderDisk, PairListener, guest_environment
+from bankd.embedded.environment import FolderDisk, PairListener, RealClock, guest_environment
 from bankd.embedded.folder_socket import FolderListener, also_listening
 from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.memory_disk import MemoryDisk
@@ -91,7 +91,7 @@ class Run:
         self._settled = _Flag()  # It is set when the node is ready, or has ended.
         self._ended = _Flag()
         self.failure: BaseException | None = None
-        self.ended_at = 0.0  # in seconds of `time.monotonic`
+        self.ended_at = 0.0  # in seconds of `real_monotonic`
         self._refusal: Refusal | None = None
 
     def start(self) -> None:
@@ -142,7 +142,7 @@ class Run:
 
     def _end(self, failure: BaseException | None) -> None:
         with forks.guard:
-            self.failure, self.ended_at = failure, time.monotonic()
+            self.failure, self.ended_at = failure, real_monotonic()
             self._refusal = CLOSED if failure is None else _failed(failure)
             self.listener.close_waiting()
             _runs.discard(self)
@@ -159,7 +159,7 @@ class Run:
             _runs.add(self)
         failure: BaseException | None = None
         try:
-            trio.run(self._serve)
+            trio.run(self._serve, clock=RealClock())
         except BaseException as error:
             failure = _cause_of(error)
         try:

@@ -17,6 +17,7 @@ from pathlib import Path
 from socket import socket
 from typing import Final, Self
 
+from bankd.client.drivers.clocks import real_monotonic, time_of_day_ns
 from bankd.embedded import forks
 from bankd.embedded.folder_socket import dial
 from bankd.embedded.hosting import (
@@ -70,7 +71,7 @@ class SharedNode:
             require_owner(folder)
         self._configure = partial(configure, folder, listen, settings, cluster)
         self.address = self._configure(identity_if_any(folder)).listen.advertise  # It is never dialled.
-        self.clock_ns = time.time_ns
+        self.clock_ns = time_of_day_ns
         self._folder, self._listens, self._timeout_s = folder, bool(listen), timeout_s
         self._is_open = False
         self._identity: Identity | None = None  # It is known once `wait_ready` has returned.
@@ -113,12 +114,12 @@ class SharedNode:
           NodeError: the bank cannot start.
           Unavailable: another thread has closed the bank.
         """
-        give_up_at = time.monotonic() + self._timeout_s
+        give_up_at = real_monotonic() + self._timeout_s
         while self._identity is None:
             try:
                 self._find_or_become_host()
             except _ANOTHER_MUST_HOST:
-                if time.monotonic() >= give_up_at:
+                if real_monotonic() >= give_up_at:
                     raise
                 time.sleep(OPEN_POLL_S)
 
@@ -214,7 +215,7 @@ class SharedNode:
         run = self._run
         if run is None or not run.is_ours or run.is_ready or isinstance(run.failure, _ANOTHER_MUST_HOST):
             return
-        if run.failure is not None and run.refusal is not None and time.monotonic() < run.ended_at + FAILURE_KEPT_S:
+        if run.failure is not None and run.refusal is not None and real_monotonic() < run.ended_at + FAILURE_KEPT_S:
             raise Unavailable(run.refusal)
 
     def _silent_host(self) -> Refusal:

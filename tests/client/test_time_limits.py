@@ -118,8 +118,8 @@ def test_time_that_rows_take_to_be_drawn_is_not_that_of_their_requests(server, m
     with SyncBankClient(server.address) as client:
         client.get_balance("a")
         clock = Clock()
-        monkeypatch.setattr(sync_driver, "time", clock)
-        monkeypatch.setattr(sockets, "time", clock)
+        monkeypatch.setattr(sync_driver, "real_monotonic", clock.monotonic)
+        monkeypatch.setattr(sockets, "real_monotonic", clock.monotonic)
         results = client.transfer_many(rows(), batch_size=1, timeout_s=5.0)
     assert [result.status for result in results] == [TransferStatus.COMMITTED_OK] * 3
 
@@ -259,7 +259,7 @@ def test_large_request_gets_through_a_slow_line_of_the_blocking_client(monkeypat
             self.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**16)
 
     clock = Clock()
-    monkeypatch.setattr(sockets, "time", clock)
+    monkeypatch.setattr(sockets, "real_monotonic", clock.monotonic)
     monkeypatch.setattr(sockets, "socket", SmallSocket)
     ids = [ROW_ID.format(number) for number in range(ROWS)]
     call = TransferBatch(columns_of(ids, ["a"] * ROWS, ["b"] * ROWS, [1] * ROWS)).call()

@@ -43,7 +43,7 @@ class IdSource:
         self._id_prefix = id_prefix
         self._random_bytes = random_bytes
         self._clock_ns = clock_ns
-        self._process = getpid()
+        self._process = 0  # So the first id begins a millisecond, even if the clock shows a time before 1970.
         self._ms = -1
         self._prefix = ""
         self._start = ""  # the counter of the first id, 12 digits

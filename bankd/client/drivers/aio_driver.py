@@ -49,6 +49,7 @@ SEND_BYTES_MAX: Final = 16 * 1024
 # would take turns and never work at the same time. Writes do wait, because each request may cost all nodes a log entry.
 EARLY_READS: Final = 16
 
+FROZEN_TICK_S: Final = 0.01  # between two looks at the timers, while a test has frozen the loop's clock
 ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
 
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
@@ -125,7 +126,8 @@ class AioDriver:
         self._channels = {}
         self._lookups = {}
         self._fault = None
-        loop = self._loop = running_loop()
+        # A program with an environment of its own may also have a clock of its own.
+        loop = self._loop = running_loop().in_real_time() if self._environment is SYSTEM else running_loop()
         self._process = getpid()
         scope = self._scope = anyio.CancelScope()
         begun, self._ended = anyio.Event(), anyio.Event()
@@ -193,7 +195,7 @@ class AioDriver:
         return self._running().now()
 
     async def sleep(self, seconds: float) -> None:
-        await anyio.sleep(seconds)
+        await self._running().sleep(seconds)
 
     async def run(self, call: Call[T], timeout_s: float) -> T:
         """Make one call and wait for its result."""
@@ -248,7 +250,7 @@ class AioDriver:
             raise
 
     def cancel(self, pendings: Iterable[Pending[T]]) -> None:
-        now = anyio.current_time()  # the client may have been closed meanwhile
+        now = anyio.current_time() if self._loop is None else self._loop.now()  # its loop may be ending
         for pending in pendings:
             pending.event = None
             self._core.cancel(pending, now)
@@ -367,8 +369,11 @@ class AioDriver:
         while True:
             self._timer_changed = loop.new_event()
             self._timer_at = self._core.wake_at
-            with anyio.CancelScope(deadline=self._timer_at):
-                await self._timer_changed.wait()
+            if loop.is_frozen() and self._timer_at < inf:
+                await loop.sleep(FROZEN_TICK_S)
+            else:
+                with anyio.CancelScope(deadline=self._timer_at):
+                    await self._timer_changed.wait()
             if loop.now() >= self._core.wake_at:
                 self._core.handle_timers(loop.now())
                 self.flush()

@@ -8,6 +8,7 @@ the socket immediately, and everything else goes through anyio's stream.
 import asyncio
 import os
 import sys
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import copy_context
 from functools import partial
@@ -15,11 +16,13 @@ from socket import fromfd, socket
 from threading import get_ident
 from typing import Final, Never, Protocol, TypeVar
 
+import anyio.to_thread
 import attrs
 from anyio import EndOfStream
 from anyio.abc import ByteStream, SocketAttribute, SocketStream
 from sniffio import current_async_library_cvar
 
+from bankd.client.drivers.clocks import is_time_frozen, real_monotonic
 from bankd.client.drivers.poller import Poller, new_poller
 
 RECEIVE_BYTES_MAX: Final = 256 * 1024
@@ -141,7 +144,7 @@ class Loop:
 
     `is_current` returns whether the caller runs in this loop, and in the process that started it. `now` returns
     seconds. `spawn` starts a task that has no parent task. A task whose function went through `ki_protected` leaves
-    Ctrl-C to the program.
+    Ctrl-C to the program. While `is_frozen` is true, the loop's own timers never become due.
     """
 
     is_current: Callable[[], bool]
@@ -151,6 +154,23 @@ class Loop:
     wait_readable: WaitReadable
     spawn: Callable[[Callable[[], Coroutine[object, None, None]]], object]
     ki_protected: Callable[[F], F]
+    is_frozen: Callable[[], bool] = lambda: False
+
+    def in_real_time(self) -> "Loop":
+        """Return this loop with a `now` that keeps running while a test freezes time."""
+        loop_now = self.now
+        ahead_s = 0.0 if is_time_frozen() else loop_now() - real_monotonic()
+
+        def now() -> float:
+            return real_monotonic() + ahead_s if is_time_frozen() else loop_now()
+
+        return attrs.evolve(self, now=now, is_frozen=is_time_frozen)
+
+    async def sleep(self, seconds: float) -> None:
+        if self.is_frozen():
+            await anyio.to_thread.run_sync(time.sleep, max(seconds, 0.0), abandon_on_cancel=True)
+        else:
+            await anyio.sleep(seconds)
 
 
 def running_loop() -> Loop:

@@ -12,6 +12,8 @@ from math import ceil
 from socket import socket
 from typing import Final
 
+from bankd.client.drivers.clocks import real_monotonic
+
 React = Callable[[], object]
 
 SELECT_S_MAX: Final = 0.2  # On Windows, Ctrl-C takes effect only when `select` has returned.
@@ -83,9 +85,9 @@ class SelectPoller(Poller):
         self._watched.pop(sock.fileno(), None)
 
     def wait(self, seconds: float) -> bool:
-        until = time.monotonic() + seconds
+        until = real_monotonic() + seconds
         while not (ready := self._select(min(seconds, SELECT_S_MAX))):
-            if (seconds := until - time.monotonic()) <= 0.0:
+            if (seconds := until - real_monotonic()) <= 0.0:
                 return False
         for number in ready:
             if number in self._watched:  # Otherwise an earlier reaction has closed it.

@@ -8,7 +8,6 @@ and the caller releases that lock whether it was acquired or not.
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
-import time
 from collections import deque
 from contextlib import suppress
 from typing import Final
@@ -17,6 +16,7 @@ import attrs
 
 from bankd.client.core.call_errors import lock_timeout
 from bankd.client.core.connector import KnownCluster
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sockets import Sockets
 from bankd.client.options import ClientOptions
 
@@ -107,7 +107,7 @@ class Pool:
             self._waiting.append(signal)
             may_try = self._waiting[0] is signal
             while not (may_try and self._try(turn)):
-                if (left_s := give_up_at - time.monotonic()) <= 0.0:
+                if (left_s := give_up_at - real_monotonic()) <= 0.0:
                     raise lock_timeout(len(self._numbers))
                 signal.acquire(timeout=min(left_s, RETRY_S))
                 may_try = True

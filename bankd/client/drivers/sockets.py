@@ -8,7 +8,6 @@ The caller holds `lock`, so only one thread is here at a time. Other threads hav
 """
 
 import threading  # Its names are looked up late, because eventlet may replace them after this import.
-import time
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
@@ -23,6 +22,7 @@ from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
 from bankd.client.core.connector import KnownCluster, OpenConnection
 from bankd.client.core.pending import Call, Pending
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
 from bankd.client.options import ClientOptions, LocalNode
@@ -97,7 +97,7 @@ class Sockets:
         is_answered = False  # until then, a BankError can only come from a call in a signal handler
         try:
             self._take_in()
-            now = time.monotonic()
+            now = real_monotonic()
             connection = self.core.idle_connection(call) if now < deadline else None
             if connection is None or self._unsent[connection]:  # the rest of a frame goes first
                 pending = self.core.submit(call, deadline, now)
@@ -115,7 +115,7 @@ class Sockets:
                         is_answered = False
                         self._lone = lone
                         self._hand_over()
-                        self.core.reject(connection, malformed, time.monotonic())
+                        self.core.reject(connection, malformed, real_monotonic())
                 pending = lone.pending
                 assert pending is not None, "it was handed over"
             await self.wait(pending)
@@ -141,7 +141,7 @@ class Sockets:
     def submit(self, call: Call[T], timeout_s: float) -> Pending[T]:
         """Start a call. `flush` sends it."""
         self._take_in()
-        now = time.monotonic()
+        now = real_monotonic()
         return self.core.submit(call, now + timeout_s, now)
 
     def _take_in(self) -> None:
@@ -164,7 +164,7 @@ class Sockets:
         An interrupt may have come in the middle of a frame, or before an action of the core was carried out. So all
         connections are closed, too. That also tells the nodes that the caller no longer waits.
         """
-        now = time.monotonic()
+        now = real_monotonic()
         for pending in pendings:
             self.core.cancel(pending, now)
         interrupted = list(self._sockets)
@@ -192,9 +192,9 @@ class Sockets:
 
     def poll(self, wait_s_max: float) -> None:
         """Wait until a socket is ready, the core's `wake_at` has come, or `wait_s_max` seconds have passed."""
-        wait_s = min(self.core.wake_at - time.monotonic(), wait_s_max)
+        wait_s = min(self.core.wake_at - real_monotonic(), wait_s_max)
         self._poller.wait(wait_s if wait_s > 0.0 else 0.0)
-        now = time.monotonic()
+        now = real_monotonic()
         if now >= self.core.wake_at:
             self.core.handle_timers(now)
 
@@ -218,9 +218,9 @@ class Sockets:
         try:
             self._sockets[connection] = node.connect()
         except Unavailable as error:
-            self.core.turned_away(connection, error.refusal, time.monotonic())
+            self.core.turned_away(connection, error.refusal, real_monotonic())
         except OSError as error:
-            self.core.disconnected(connection, describe(error), time.monotonic())
+            self.core.disconnected(connection, describe(error), real_monotonic())
         else:
             self._begin(connection)
 
@@ -229,7 +229,7 @@ class Sockets:
         self._poller.forget(lookup.signal)
         lookup.close_signal()
         if self._opening is not None and self._opening.address == address:
-            self._opening.resolved(time.monotonic())
+            self._opening.resolved(real_monotonic())
             self._try_next_address(self._opening, lookup)
 
     def _try_next_address(self, connection: Connection, lookup: NameLookup) -> None:
@@ -250,7 +250,7 @@ class Sockets:
                 self._close_socket(connection)
             else:
                 return
-        self.core.disconnected(connection, describe(lookup.error), time.monotonic())
+        self.core.disconnected(connection, describe(lookup.error), real_monotonic())
 
     def _connected(self, connection: Connection, lookup: NameLookup) -> None:
         """Handle the end of a connection attempt, which may have failed."""
@@ -292,7 +292,7 @@ class Sockets:
     def _write(self, connection: Connection) -> None:
         """Send the connection's output. If the socket takes only a part, the poller waits until it has room."""
         left_over = self._unsent[connection]
-        if data := left_over or self.core.bytes_to_send(connection, time.monotonic()):
+        if data := left_over or self.core.bytes_to_send(connection, real_monotonic()):
             self._send(connection, data)
 
     def _send(self, connection: Connection, data: bytes | memoryview) -> None:
@@ -309,12 +309,12 @@ class Sockets:
 
     def _disconnected(self, connection: Connection, why: str) -> None:
         self._hand_over()
-        self.core.disconnected(connection, why, time.monotonic())
+        self.core.disconnected(connection, why, real_monotonic())
 
     def _keep_unsent(self, connection: Connection, unsent: memoryview) -> None:
         """Keep the bytes that a full socket did not take, and wait for room as long as there are any."""
         if self._unsent[connection] and len(unsent) < len(self._unsent[connection]):
-            connection.progressed(time.monotonic())
+            connection.progressed(real_monotonic())
         self._unsent[connection] = unsent
         self._poller.watch(self._sockets[connection], partial(self._read, connection), write=bool(unsent))
         if not unsent:
@@ -329,7 +329,7 @@ class Sockets:
             self._disconnected(connection, describe(error))
             return
         if data:
-            self._receive(connection, data, time.monotonic())
+            self._receive(connection, data, real_monotonic())
         else:
             self._disconnected(connection, "closed the connection")
 

@@ -20,6 +20,7 @@ from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import run_blocking
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.pool import Pool, Turn
 from bankd.client.options import ONE_TRY, ClientOptions
 from bankd.client.retry import RetryPolicy
@@ -87,14 +88,14 @@ class SyncDriver:
         return self._ours().known_addresses
 
     def now(self) -> float:
-        return time.monotonic()
+        return real_monotonic()
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
 
     async def run(self, call: Call[T], timeout_s: float) -> T:
         pool, turn = self._ours(), Turn()
-        give_up_at = time.monotonic() + timeout_s
+        give_up_at = real_monotonic() + timeout_s
         try:
             pool.acquire(turn, give_up_at)
             return await turn.sockets.run(call, give_up_at)
@@ -121,13 +122,13 @@ class SyncDriver:
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
         pool, turn = self._ours(), Turn()
-        give_up_at = time.monotonic() + timeout_s
+        give_up_at = real_monotonic() + timeout_s
         try:
             try:
                 pool.acquire(turn, give_up_at)
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
-            timeouts_s = chain([give_up_at - time.monotonic()], repeat(timeout_s))
+            timeouts_s = chain([give_up_at - real_monotonic()], repeat(timeout_s))
             return await send_batches(turn.sockets, batches, timeouts_s, pace)
         finally:  # as in `run`
             try:
