@@ -1,5 +1,7 @@
 """Threads that share a blocking client."""
 
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -141,3 +143,20 @@ def test_interrupt_at_any_moment_of_a_wait_blocks_no_thread(server, threads, no_
             if not was_interrupted:
                 break
     assert moment > 20
+
+
+UNDER_GEVENT = """
+import sys
+from gevent import monkey, pool
+monkey.patch_all()
+from bankd.client import SyncBankClient
+
+with SyncBankClient(sys.argv[1], timeout_s=30) as client:
+    print(sum(pool.Pool(50).map(lambda _: client.transfer("a", "b", 1).ok, range(300))))
+"""
+
+
+@pytest.mark.long
+def test_greenlets_call_side_by_side(server):
+    ran = subprocess.run([sys.executable, "-c", UNDER_GEVENT, server.address], capture_output=True, text=True)
+    assert (ran.stdout, ran.stderr, server.connections) == ("300\n", "", pool.CONNECTIONS_MAX)
