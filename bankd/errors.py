@@ -102,7 +102,9 @@ def without_tokens(text: str) -> str:
     """
     if "bank_" not in text:
         return text
-    return re.sub(r"bank_(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]{35,43}(?![\w-])", "bank_[hidden]", text, flags=re.ASCII)
+    return re.sub(
+        r"bank_(?=[\w-]{35,43}(?![\w-]))(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]+", "bank_[hidden]", text, flags=re.ASCII
+    )
 
 
 @json_result
