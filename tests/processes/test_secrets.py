@@ -62,6 +62,8 @@ cluster remove-node n1 --yes
 snapshot trigger
 snapshot save {folder}/bank.snap --force
 snapshot show {folder}/bank.snap
+seal create {folder}/bank.seal
+seal check {folder}/bank.seal
 audit
 bench run --duration 100ms --accounts 2
 completion bash
