@@ -16,8 +16,8 @@ Limits: a workbook has at most UNPACKED_BYTES_MAX when it is unpacked, and its r
 
 import re
 import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, suppress
 from datetime import date, datetime
 from io import BytesIO
 from itertools import chain, islice
@@ -30,14 +30,17 @@ from openpyxl.reader.excel import ExcelReader
 from openpyxl.utils import get_column_letter
 from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
 
-from bankctl.batch.layout import TOTAL_ADVICE, BatchInvalid, Fault, Layout, words
-from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, find_header
+from bankctl.batch.layout import TOTAL_ADVICE, BatchInvalid, Fault, Layout, Naming, words
+from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankd.shell import shell_word
 
-UNPACKED_BYTES_MAX: Final = 128 * 1024 * 1024  # about 400,000 payments; a sheet is XML, which is slow to parse
+UNPACKED_BYTES_MAX: Final = (
+    128 * 1024 * 1024
+)  # several hundred thousand payments; a sheet is XML, which is slow to parse
 ROWS_MAX: Final = 1_048_576  # of a sheet in Excel
+PLAIN_CHARS_MAX: Final = 1000  # that are kept of a heading, or of a cell that is not used
 HIDDEN: Final = "this row is hidden or filtered out (show all rows, and delete those that must not be sent)"
 AS_TEXT: Final = "format the column as text, and type the value again"
 
@@ -56,15 +59,21 @@ class _Row:
 
 
 def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Callable[[str], None]) -> Source:
-    """Convert the sheet with this name, or the only one that has content.
+    """Convert the sheet with this name, or else the only visible one that has the columns.
 
     Raises:
       Unreadable: the workbook is damaged or too large, or its sheet or the units of its amounts are not known.
       BatchInvalid: a row or a cell cannot be used.
     """
+
+    def has_columns(sheet: Any) -> bool:
+        with suppress(BatchInvalid):
+            return _header_of(islice(_Parser(sheet).rows(), TITLE_ROWS_MAX), layout, source.naming) is not None
+        return False
+
     try:
         with warnings.catch_warnings(action="ignore"), closing(_load(source.content)) as book:
-            converter = _Converter(_choose_sheet(book, sheet_name, warn), source, layout)
+            converter = _Converter(_choose_sheet(book, sheet_name, has_columns, warn), source, layout)
             content = converter.convert()  # The warnings of openpyxl are about what it would lose if it saved the file.
     except (Unreadable, BatchInvalid):
         raise
@@ -90,7 +99,7 @@ def _load(content: bytes) -> Any:
     return reader.wb
 
 
-def _choose_sheet(book: Any, name: str | None, warn: Callable[[str], None]) -> Any:
+def _choose_sheet(book: Any, name: str | None, has_columns: Callable[[Any], bool], warn: Callable[[str], None]) -> Any:
     def titles(sheets: Sequence[Any]) -> str:
         return words([repr(sheet.title) for sheet in sheets])
 
@@ -102,13 +111,22 @@ def _choose_sheet(book: Any, name: str | None, warn: Callable[[str], None]) -> A
     if not filled:
         raise Unreadable("is empty", "name another file")
     visible = [sheet for sheet in filled if sheet.sheet_state == "visible"]
-    if len(visible) != 1:
-        example = shell_word((visible or filled)[0].title)
+    fitting = [*filter(has_columns, visible)] if len(visible) > 1 else visible
+    if len(fitting) != 1:
+        example = shell_word((fitting or filled)[0].title)
         raise Unreadable(f"has the sheets {titles(filled)}", f"name one, as in --sheet {example}")
-    for sheet in filled:
-        if sheet is not visible[0]:
-            warn(f"the hidden sheet {sheet.title!r} is not read")
-    return visible[0]
+    if others := [sheet for sheet in filled if sheet is not fitting[0]]:
+        warn(f"only the sheet {fitting[0].title!r} is read, and not {titles(others)}")
+    return fitting[0]
+
+
+def _header_of(rows: Iterable[_Row], layout: Layout, naming: Naming) -> Header:
+    """Raises BatchInvalid."""
+    text = _joined(((row.number, {at: _plain(cell) for at, cell in row.cells.items()}) for row in rows), 0).decode()
+    try:
+        return find_header(text, layout, naming)
+    except ValueError as error:
+        raise BatchInvalid([Fault(*error.args)]) from None
 
 
 class _Parser(WorkSheetParser):  # type: ignore[misc]
@@ -163,43 +181,39 @@ class _Converter:
         self._layout = layout
         self._faults: list[Fault] = []
         self._header_line = 0
-        self._keys: Sequence[str] = ()
+        self._width = 0
         self._read: dict[int, str] = {}  # the name of each column whose cells are used
 
     def convert(self) -> bytes:
         rows = self._parser.rows()
         first_rows = list(islice(rows, TITLE_ROWS_MAX))
-        self._find_header(first_rows)
-        content = _joined((row.number, self._texts(row)) for row in chain(first_rows, rows))
+        header = _header_of(first_rows, self._layout, self._naming)
+        used = set(self._layout.columns).difference(self._naming.ignored)
+        self._read = {column: key for column, key in enumerate(header.keys, 1) if key in used}
+        self._header_line, self._width = header.line, len(header.keys)
+        content = _joined(((row.number, self._texts(row)) for row in chain(first_rows, rows)), self._width)
         self._check_merged_cells()
         if self._faults:
             raise BatchInvalid(sorted(self._faults, key=lambda fault: fault.line))
         return content
 
-    def _find_header(self, rows: Sequence[_Row]) -> None:
-        text = _joined((row.number, self._texts(row)) for row in rows).decode()
-        try:
-            header = find_header(text, self._layout, self._naming)
-        except ValueError as error:
-            raise BatchInvalid([Fault(*error.args)]) from None
-        self._header_line, self._keys = header.line, header.keys
-        used = set(self._layout.columns).difference(self._naming.ignored)
-        self._read = {column: key for column, key in enumerate(header.keys, 1) if key in used}
-
-    def _texts(self, row: _Row) -> Iterator[str]:
-        is_data = 0 < self._header_line < row.number
+    def _texts(self, row: _Row) -> dict[int, str]:
+        is_data, texts = row.number > self._header_line, {}
         if is_data and row.is_hidden:
             self._faults.append(Fault(row.number, HIDDEN))
-        for column in range(1, max(len(self._keys), *row.cells) + 1):
-            cell, text = row.cells.get(column), ""
-            if cell is not None and is_data and column in self._read:
+        for column, cell in row.cells.items():
+            if is_data and column > self._width:
+                self._faults.append(
+                    Fault(row.number, f"cell {cell.coordinate} has a value, and its column has no name")
+                )
+            elif is_data and column in self._read:
                 try:
-                    text = self._text(self._read[column], cell, row.formulas.get(column, ""))
+                    texts[column] = self._text(self._read[column], cell, row.formulas.get(column, ""))
                 except ValueError as error:
                     self._faults.append(Fault(row.number, f"{self._read[column]}: cell {cell.coordinate} {error}"))
-            elif cell is not None:
-                text = _LINE_BREAK.sub(" ", str(cell.value))
-            yield text
+            else:
+                texts[column] = _plain(cell)
+        return texts
 
     def _text(self, name: str, cell: Any, formula: str) -> str:
         """Return a cell as CSV has it. Raises ValueError."""
@@ -259,15 +273,22 @@ def _digits(value: object, number_format: str) -> str:
     return str(int(value))
 
 
-def _joined(rows: Iterator[tuple[int, Iterator[str]]]) -> bytes:
-    """Return CSV in which each row stands in the line with its number."""
+def _plain(cell: ReadOnlyCell) -> str:
+    """Return a heading, or a cell that is not used."""
+    return _LINE_BREAK.sub(" ", str(cell.value)[:PLAIN_CHARS_MAX])
+
+
+def _joined(rows: Iterable[tuple[int, Mapping[int, str]]], width: int) -> bytes:
+    """Return CSV in which each row stands in the line with its number, and has at least `width` cells."""
     lines, line = BytesIO(), 1
     for number, texts in rows:
         lines.write(b"\n" * (number - line))
-        line = number
-        for place, text in enumerate(texts):  # One row can be huge: a text is stored once, however many cells have it.
-            quoted = '"' + text.replace('"', '""') + '"' if text else ""
-            lines.write(f"{';' if place else ''}{quoted}".encode(errors="replace"))
-            if lines.tell() > FILE_BYTES_MAX:
+        line, column = number, 1
+        for place, text in sorted(texts.items()):
+            quoted = text.replace('"', '""')
+            lines.write(f'{";" * (place - column)}"{quoted}"'.encode(errors="replace"))
+            column = place
+            if lines.tell() > FILE_BYTES_MAX:  # A workbook stores a text once, however many cells have it.
                 raise too_large(FILE_BYTES_MAX)
+        lines.write(b";" * (width - column))
     return lines.getvalue()

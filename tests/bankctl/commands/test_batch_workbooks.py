@@ -101,7 +101,7 @@ def test_cell_that_is_not_certain_sends_nothing(ask, server, write, column, valu
         (lambda sheet: sheet.cell(3, 5, "#REF!"), "-:3: tx_id: cell E3 has the error #REF!"),
         (lambda sheet: setattr(sheet.cell(3, 5, 7), "number_format", '"P-"0'), "-:3: tx_id: cell E3 has the number 7"),
         (lambda sheet: sheet.append(["Total", None, 5.0]), "-:4: amount: is the total of the other rows"),
-        (lambda sheet: sheet.cell(3, 9, "x"), "-:3: 9 fields, and 5 columns"),
+        (lambda sheet: sheet.cell(3, 9, "x"), "-:3: cell I3 has a value, and its column has no name"),
     ],
 )
 def test_sheet_that_may_mislead_sends_nothing(ask, server, change, said):
@@ -118,14 +118,17 @@ def test_whole_numbers_need_units_unless_the_sheet_shows_decimals(ask):
     assert "  2.00  " in ask("batch -", stdin=formatted).out
 
 
-def test_hidden_sheet_is_named(ask):
-    def add_hidden(sheet):
-        other = sheet.parent.create_sheet("Rates")
-        other["A1"], other.sheet_state = 1, "hidden"
+def test_other_sheets_are_named(ask):
+    def add_sheets(sheet):
+        sheet.parent.copy_worksheet(sheet).sheet_state = "hidden"
         sheet.parent.create_sheet("Empty")
+        sheet.parent.create_sheet("Read me", 0)["A1"] = "Pay on Friday"
 
-    ran = ask("batch - -q", stdin=with_openpyxl([HEADER, ROW], add_hidden))
-    assert (ran.exit, ran.err) == (Exit.OK, "warning: the hidden sheet 'Rates' is not read\n")
+    ran = ask("batch - -q", stdin=with_openpyxl([HEADER, ROW], add_sheets))
+    assert (ran.exit, ran.err) == (
+        Exit.OK,
+        "warning: only the sheet 'Sheet' is read, and not 'Read me' and 'Sheet Copy'\n",
+    )
 
 
 def test_accounts_are_those_of_csv(ask):
