@@ -120,7 +120,7 @@ def _pair(
 
 def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Mapping[type, Conversion]) -> Conversion:
     inner = field.message_type
-    if inner is not None and inner.GetOptions().map_entry:
+    if field.is_repeated and _is_map(field):
         if kind is str:
             return Conversion(unpack_labels, pack_labels)
         return Conversion(dict, lambda pairs: tuple(sorted(pairs.items())))
@@ -132,6 +132,11 @@ def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Map
     if write is None or read is None:
         return Conversion(None, tuple)
     return Conversion(partial(map, write), lambda items: tuple(map(read, items)))
+
+
+def _is_map(field: Any) -> bool:
+    """The options of its descriptor would tell, too, but they load a module that delays the start of every client."""
+    return isinstance(getattr(GetMessageClass(field.containing_type)(), field.name), Mapping)
 
 
 def _of_message(kind: Any, descriptor: Any, by_hand: Mapping[type, Conversion]) -> Conversion:
