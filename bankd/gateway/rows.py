@@ -11,7 +11,7 @@ from typing import ClassVar, Final, Generic, Self, TypeVar
 
 import attrs
 
-from bankd.client.core.batches import Row
+from bankd.client.core.batches import BatchRow
 from bankd.client.core.pending import Call
 from bankd.client.core.transactions import GATHERED_LEGS_MAX
 from bankd.client.core.transfers import needed_features
@@ -48,7 +48,7 @@ class SharedRequest(Generic[T]):
 
 
 @attrs.define(eq=False, kw_only=True)
-class TransferRow(Row[bytes | Refusal]):
+class TransferRow(BatchRow[bytes | Refusal]):
     """One Transfer call. `command` has its only row."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSFERS
@@ -69,7 +69,7 @@ def _split_transfers(batch: SubmitTransfers, body: bytes) -> list[bytes | Refusa
 
 
 @attrs.define(eq=False, kw_only=True)
-class TransactionRow(Row[bytes]):
+class TransactionRow(BatchRow[bytes]):
     """One SubmitTransactions call with a single transaction, which has so many legs."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS

@@ -14,7 +14,7 @@ import attrs
 import trio
 
 from bankd.client.aio import BankClient, ClusterAdmin
-from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row
+from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
 from bankd.client.core.pending import Call
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.sync_driver import SyncDriver
@@ -86,7 +86,7 @@ class SteppingDriver:
     async def run(self, call: Call[T], timeout_s: float) -> T:
         return await self._call(lambda driver: driver.run(call, timeout_s), is_write=call.write)
 
-    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+    async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         return await self._call(lambda driver: driver.run_row(row, timeout_s), is_write=True)
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:

@@ -45,7 +45,7 @@ class Batch(Protocol[T]):
 
 
 @attrs.define(eq=False)
-class Row(Pending[T]):
+class BatchRow(Pending[T]):
     """One write of one caller, which may be sent together with others. Its id is the `idempotency_key`."""
 
     method: ClassVar[Method]
@@ -66,10 +66,10 @@ class Row(Pending[T]):
         raise NotImplementedError
 
 
-AnyRow = Row[Any]
+AnyRow = BatchRow[Any]
 
 
-def result_of(row: Row[T]) -> T:
+def result_of(row: BatchRow[T]) -> T:
     """Return the result of a row that is done.
 
     Raises:

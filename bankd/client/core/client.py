@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
-from bankd.client.core.batches import AnyRow, Row
+from bankd.client.core.batches import AnyRow, BatchRow
 from bankd.client.core.call_errors import (
     ErrorFor,
     closed_error,
@@ -289,7 +289,7 @@ class ClientCore:
             pending.error, pending.done = deadline_error(None, None, pending.idempotency_key), True
             return
         if self._spans is not None:
-            if isinstance(item, Row):
+            if isinstance(item, BatchRow):
                 pending.span = self._spans.begin(item.method)
             elif item.call.traced:
                 pending.span = self._spans.begin(item.call.method)
@@ -303,7 +303,7 @@ class ClientCore:
         self._in_flight += 1
         pending.admitted = True
         connection = self._connector.current
-        if isinstance(item, Row):
+        if isinstance(item, BatchRow):
             self._coalescer.rows.append(item)
         elif connection is not None:
             self._send(connection, item, now)
@@ -566,5 +566,5 @@ def _make_spans() -> "CallSpans | None":
 
 def _callers(item: Request | AnyRow) -> Iterator[AnyPending]:
     """Return the callers that still wait for a request or a row."""
-    pendings: Sequence[AnyPending] = (item,) if isinstance(item, Row) else item.pendings
+    pendings: Sequence[AnyPending] = (item,) if isinstance(item, BatchRow) else item.pendings
     return (pending for pending in pendings if not pending.done)

@@ -12,7 +12,7 @@ import attrs
 
 from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import notes, packed_labels, text, whole
-from bankd.client.core.batches import Row
+from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call
 from bankd.client.core.records import fields_of, refused_write
@@ -44,7 +44,7 @@ _open_transfer: Final = open_class(Transfer)
 
 
 @attrs.define(eq=False, kw_only=True)
-class TransactionRow(Row[Transaction]):
+class TransactionRow(BatchRow[Transaction]):
     """One valid transaction of one caller. `body` is a request with only this one."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS

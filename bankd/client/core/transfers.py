@@ -10,7 +10,7 @@ import attrs
 
 from bankd.client.core.argument_types import IntLike
 from bankd.client.core.arguments import whole
-from bankd.client.core.batches import Row
+from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
 from bankd.client.core.pending import Call, T
 from bankd.client.core.records import refused_write
@@ -38,7 +38,7 @@ _set: Final = object.__setattr__  # changes a result, which is frozen, before an
 
 
 @attrs.define(eq=False)
-class TransferRow(Row[Transfer]):
+class TransferRow(BatchRow[Transfer]):
     """One transfer of one caller."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSFERS

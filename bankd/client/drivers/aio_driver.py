@@ -24,7 +24,7 @@ import anyio
 import attrs
 from anyio.abc import ByteStream, TaskGroup, UNIXSocketStream
 
-from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, result_of, send_batches
+from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, result_of, send_batches
 from bankd.client.core.call_errors import describe
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import Connection
@@ -205,7 +205,7 @@ class AioDriver:
         await self.wait(pending)
         return pending.take()
 
-    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+    async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         """Send one transfer or transaction together with those of other callers."""
         self.submit_row(row, timeout_s)
         await self.wait(row)
@@ -230,7 +230,7 @@ class AioDriver:
         now = self.now()
         return self._core.submit(call, now + timeout_s, now)
 
-    def submit_row(self, row: Row[T], timeout_s: float) -> None:
+    def submit_row(self, row: BatchRow[T], timeout_s: float) -> None:
         """Start a transfer or a transaction that may share a request with others. `flush` sends it."""
         now = self.now()
         row.deadline = now + timeout_s

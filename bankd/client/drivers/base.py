@@ -8,7 +8,7 @@ from inspect import signature
 from types import GenericAlias
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, get_args
 
-from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row
+from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
 from bankd.client.core.pending import Call
 from bankd.client.options import ONE_TRY
 from bankd.client.retry import RetryPolicy
@@ -39,7 +39,7 @@ class Driver(Protocol):
 
     async def run(self, call: Call[T], timeout_s: float) -> T: ...
 
-    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+    async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         """Make one transfer or transaction. A failure is in the result, except for InvalidArgument, which is raised."""
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:

@@ -16,7 +16,7 @@ from typing import Any, Self, TypeVar
 
 import attrs
 
-from bankd.client.core.batches import USUAL_PACE, Batch, Pace, Row, send_batches
+from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import run_blocking
@@ -48,15 +48,6 @@ class SyncDriver:
         return self
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    def __enter__(self) -> Self:
-        self.open()
-        return self
-
-    def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
@@ -106,7 +97,7 @@ class SyncDriver:
                 pass  # none was tried, or it was not acquired
             pool.wake_next()
 
-    async def run_row(self, row: Row[T], timeout_s: float) -> T:
+    async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         call = row.lone_call()
         if call is None:
             batch = row.batch([row])
