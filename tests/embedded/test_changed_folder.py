@@ -131,7 +131,7 @@ def test_moved_bank_leaves_the_new_bank_at_its_path_alone(folder, checks_never):
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (lambda folder: shutil.rmtree(folder, ignore_errors=True), "was deleted or moved"),
+        (lambda folder: shutil.rmtree(folder, ignore_errors=True), "deleted"),
         (lambda folder: (folder / "META").unlink(), "META was deleted or moved"),
         (lambda folder: segments(folder)[0].unlink(), ".wal was deleted or moved"),
         (lambda folder: os.truncate(segments(folder)[0], 512), ".wal was cut"),

@@ -16,6 +16,7 @@ from bankd.embedded import environment, folder_socket, hosting, open_bank, open_
 from bankd.errors import DataDirLocked, OutcomeUnknown, Unavailable
 from bankd.node.io.sender import FrameSender
 from bankd.storage.files.lock import OsLock
+from bankd.storage.log.wal import Wal
 from tests.embedded.test_open_bank import balances, fail_syncs, free_address, on_both_loops
 
 
@@ -77,6 +78,7 @@ def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypa
 
 
 def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
+    monkeypatch.setattr(Wal, "preallocate_next", lambda _: iter(()))  # Its sync could fail before the transfer is sent.
     with share(folder) as bank:
         with monkeypatch.context() as patch:
             fail_syncs(patch)
