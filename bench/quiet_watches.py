@@ -18,7 +18,7 @@ from uuid import uuid4
 import grpc
 
 from bankd.client import BankClient
-from bankd.client.watch import WAIT_S
+from bankd.client.drivers.watch import WAIT_S
 from bankd.demo.local_cluster import LocalCluster
 from bankd.pb import bank_pb2, bank_pb2_grpc, ledger_pb2, ledger_pb2_grpc
 from bench import page

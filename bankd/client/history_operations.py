@@ -12,9 +12,9 @@ from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds, text, whole
 from bankd.client.core.pending import Call
 from bankd.client.drivers.base import Driver
+from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
-from bankd.client.watch import OnError, Watch
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers
 from bankd.types import LINEARIZABLE, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
 

@@ -7,7 +7,7 @@ from itertools import islice
 import pytest
 
 from bankd.client import SyncBankClient, TransferRequest
-from bankd.client import watch as module
+from bankd.client.drivers import watch as module
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import AccountNotFound, BankError, Unavailable
 from tests.client.every_client import async_client, every_client
