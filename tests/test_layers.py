@@ -209,10 +209,14 @@ EXCUSED = {
 }  # picks a shard of a look-up table, whose order has no effect
 # The ledger may compute with numpy in these modules, with these names only: numpy also has random numbers, a clock,
 # files, and floats, whose sums depend on the processor.
-WITH_NUMPY = ("bankd/core/ledger/state/account_arrays.py", "bankd/core/ledger/state/number_cache.py")
+WITH_NUMPY = (
+    "bankd/core/ledger/state/account_arrays.py",
+    "bankd/core/ledger/state/number_cache.py",
+    "bankd/core/ledger/reads/turnover_columns.py",
+)
 NUMPY_NAMES = frozenset({
-    "add", "array", "asarray", "bytes_", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8", "uint32",
-    "uint64", "zeros",
+    "add", "array", "asarray", "bytes_", "diff", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8",
+    "uint32", "uint64", "zeros",
 })  # fmt: skip
 NUMPY_IMPORTS = "import numpy as np\nimport numpy.typing as npt\n"
 FORBIDDEN_MODULES = {

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
         TransactionRequest,
         TrialBalance,
     )
+    from bankd.client.turnover import Turnover, TurnoverLine
     from bankd.core.ledger.commands import Leg
     from bankd.velocity_limits import Limit, LimitUse
 
@@ -84,6 +85,8 @@ _HOMES = {
     "TransferResults": "core.columns.results",
     "TransfersPage": "results",
     "TrialBalance": "transaction_results",
+    "Turnover": "turnover",
+    "TurnoverLine": "turnover",
     "to_pandas": "core.columns.frames",
     "to_polars": "core.columns.frames",
 }
@@ -129,6 +132,8 @@ __all__ = [
     "TransferResults",
     "TransfersPage",
     "TrialBalance",
+    "Turnover",
+    "TurnoverLine",
     "legs",
     "to_pandas",
     "to_polars",

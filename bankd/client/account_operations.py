@@ -2,14 +2,15 @@
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import suppress
-from typing import Protocol
+from datetime import UTC, tzinfo
+from typing import Literal, Protocol
 
 import attrs
 
 from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.core.arguments import moment, money, read_mode, whole
+from bankd.client.core.arguments import moment, money, one_of, read_mode, start_of_day, time_zone, whole
 from bankd.client.core.call_errors import NOT_SENT
 from bankd.client.core.openings import PACE, AccountRequest, openings
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
@@ -17,6 +18,7 @@ from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import RunningSums, Sums, Transaction, TrialBalance
+from bankd.client.turnover import Turnover, TurnoverOperations
 from bankd.core.ledger.commands import AccountCreated
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, Moment
 from bankd.core.velocity import Limit, LimitUse, period_end_ns
@@ -314,13 +316,18 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
+        by: Literal["time", "value-date"] = "time",
+        timezone: tzinfo | str = UTC,
     ) -> TrialBalance:
         """Return the balances of all accounts at one moment, and their sum for each currency, which is 0.
 
         The moment is right before the time `at`, or right after the log index `at_index`, or else now. A time is a
-        datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means the start of that day in UTC. If
-        it has not come, the result has the present balances, and is `provisional`. Accounts that were opened later are
-        left out. `@opening`, which has paid the opening balances, is included.
+        datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means the start of that day in
+        `timezone`. If it has not come, the result has the present balances, and is `provisional`. Accounts that were
+        opened later are left out. `@opening`, which has paid the opening balances, is included.
+
+        With `by="value-date"`, a transfer counts on its value date if it has one, as in `turnover`. Then `at` must be
+        the start of a day in `timezone`, and `at_index` leaves out what was recorded later.
 
         `prefix` and `labels` select accounts as in `list_accounts`, by the labels that they have now. The sums are then
         those of the selected accounts. All accounts are kept in memory, and `iter_accounts` lists them without that.
@@ -332,16 +339,61 @@ class AccountOperations(Client, Protocol):
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for `at`
             (reason "PROGRAM_TOO_OLD").
         """
-        pages, sums = list[AccountsPage](), RunningSums()
+        at = start_of_day(at, time_zone(timezone))  # type: ignore[assignment]
+        if one_of("by", by, ("time", "value-date")) == "value-date":
+            if at is None:
+                raise ValueError("a trial balance by value date needs at, the first day that does not count")
+            dated = await TurnoverOperations.turnover(
+                self,
+                since=at,
+                until=at,
+                timezone=timezone,
+                prefix=prefix,
+                at_index=at_index,
+                read=read,
+                timeout_s=timeout_s,
+            )
+            accounts = await _with_balances(self, dated, prefix, labels, timeout_s)
+            return await _add_up(self, accounts, dated.index, dated.provisional, timeout_s)
+        pages = list[AccountsPage]()
         while not pages or pages[-1].more:
             after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
             when, mode = _moment_of(self, at, index, read, None)
             call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, when, prefix, labels, balances_only=True)
             pages.append(await run(self, call, timeout_s))
-            sums.add(pages[-1].accounts)
-        currencies = await run(self, calls.list_currencies(LINEARIZABLE), timeout_s) if sums.has_codes else None
-        accounts = tuple([account for page in pages for account in page.accounts])
-        return TrialBalance(accounts, sums.sums(currencies or [DEFAULT_CURRENCY]), pages[0].index, pages[0].provisional)
+        accounts = [account for page in pages for account in page.accounts]
+        return await _add_up(self, accounts, pages[0].index, pages[0].provisional, timeout_s)
+
+
+async def _with_balances(
+    client: Client, dated: Turnover, prefix: str, labels: object, timeout_s: float | None
+) -> list[Account]:
+    """Return the accounts of a turnover that have these labels, with their closing balances.
+
+    How an account was opened never changes, so the present list has it, which costs the node no walk into the past.
+    """
+    balances = {line.account: line.closing_balance for line in dated.accounts}
+    found, after, mode = list[Account](), "", AtLeast(LogIndex(dated.index))
+    while True:
+        call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, Moment(), prefix, labels, balances_only=True)
+        page = await run(client, call, timeout_s)
+        found += [
+            attrs.evolve(one, balance=balances[one.account], index=dated.index, provisional=dated.provisional)
+            for one in page.accounts
+            if one.account in balances
+        ]
+        if not page.more:
+            return found
+        after = page.next_after
+
+
+async def _add_up(
+    client: Client, accounts: list[Account], index: int, provisional: bool, timeout_s: float | None
+) -> TrialBalance:
+    sums = RunningSums()
+    sums.add(accounts)
+    currencies = await run(client, calls.list_currencies(LINEARIZABLE), timeout_s) if sums.has_codes else None
+    return TrialBalance(tuple(accounts), sums.sums(currencies or [DEFAULT_CURRENCY]), index, provisional)
 
 
 def _moment_of(

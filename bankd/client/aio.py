@@ -29,6 +29,7 @@ from bankd.client.options import (
 from bankd.client.retry import RetryPolicy
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.turnover import TurnoverOperations
 from bankd.types import LINEARIZABLE, ReadMode
 
 
@@ -147,6 +148,7 @@ class BankClient:
     list_changes = HistoryOperations.list_changes
     get_balance_at = HistoryOperations.get_balance_at
     statement = StatementOperations.statement
+    turnover = TurnoverOperations.turnover
     iter_accounts = AccountOperations.iter_accounts
     iter_holds = HoldOperations.iter_holds
     iter_transfers = HistoryOperations.iter_transfers

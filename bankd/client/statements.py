@@ -170,12 +170,12 @@ class StatementOperations(Client, Protocol):
           ValueError: the period is missing or invalid, or there is no such time zone.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
-        period = _period(month, since, until, time_zone(timezone))
+        period = period_of(month, since, until, time_zone(timezone), "a statement")
         is_by_time = one_of("by", by, ("time", "value-date")) == "time"
         if is_by_time and at_index is not None:
             raise ValueError('at_index works only with by="value-date" (by time, a period that is over never changes)')
-        if not is_by_time and (time_ns := period.end_within_day()) is not None:
-            raise ValueError(f"value dates are whole days, and {rfc3339(time_ns)} begins none in {period.zone}")
+        if not is_by_time:
+            period.check_whole_days()
         at_index = None if at_index is None else whole("at_index", at_index)
         if at_index is not None and at_index < 1:
             raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
@@ -217,17 +217,23 @@ class Period:
         ends = filter(None, (self.since_ns, self.until_ns))
         return next((time_ns for time_ns in ends if self.day_of(time_ns) == self.day_of(time_ns - 1)), None)
 
+    def check_whole_days(self) -> None:
+        if (time_ns := self.end_within_day()) is not None:
+            raise ValueError(f"value dates are whole days, and {rfc3339(time_ns)} begins none in {self.zone}")
+
 
 def next_month(first: date) -> date:
     return date(first.year + first.month // 12, first.month % 12 + 1, 1)
 
 
-def _period(month: object, since: object, until: object, zone: tzinfo) -> Period:
+def period_of(month: object, since: object, until: object, zone: tzinfo, report: str) -> Period:
+    """Return the period that these arguments name. `report` says in an error what it is for."""
+
     def to_ns(name: str, value: object) -> int:
         return moment(name, start_of_day(value, zone))
 
     if (month is None) is (since is None) or (month is not None and until is not None):
-        raise ValueError('a statement needs one period: a month such as "2026-11", or since and perhaps until')
+        raise ValueError(f'{report} needs one period: a month such as "2026-11", or since and perhaps until')
     if month is not None:
         since = first_of_month(month)
         until = next_month(since)

@@ -27,6 +27,7 @@ from bankd.client.options import (
 from bankd.client.retry import RetryPolicy
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.turnover import TurnoverOperations
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, ReadMode
 
@@ -155,6 +156,7 @@ class SyncBankClient:
     list_changes = blocking(HistoryOperations.list_changes)
     get_balance_at = blocking(HistoryOperations.get_balance_at)
     statement = blocking(StatementOperations.statement)
+    turnover = blocking(TurnoverOperations.turnover)
     iter_accounts = blocking_iterator(AccountOperations.iter_accounts)
     iter_holds = blocking_iterator(HoldOperations.iter_holds)
     iter_transfers = blocking_iterator(HistoryOperations.iter_transfers)

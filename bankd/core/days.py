@@ -11,6 +11,7 @@ FIRST_DAY: Final = "1970-01-01"  # of the log's time
 _DAY: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
 _MONTH_DAYS: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
 _HOUR_NS: Final = 3600 * 10**9
+DAY_NS: Final = 24 * _HOUR_NS
 _LAST_ZONE_HOURS: Final = 12  # a day ends last at UTC-12
 
 
@@ -19,6 +20,11 @@ def is_day(text: str) -> bool:
         return False
     year, month, day = map(int, found.groups())
     return year >= 1 and month in range(1, 13) and 1 <= day <= month_days(year, month)
+
+
+def day_number(day: str) -> int:
+    """Return 20261130 for 2026-11-30, and 0 for an empty text. These numbers sort as the days do."""
+    return int(day.replace("-", "") or 0)
 
 
 def month_days(year: int, month: int) -> int:

@@ -513,6 +513,88 @@ class BalanceSum(_message.Message):
     positive: str
     def __init__(self, currency: _Optional[_Union[Currency, _Mapping]] = ..., balance: _Optional[str] = ..., accounts: _Optional[int] = ..., held: _Optional[str] = ..., incoming: _Optional[str] = ..., positive: _Optional[str] = ...) -> None: ...
 
+class GetTurnoverRequest(_message.Message):
+    __slots__ = ("since", "until", "by_value_date", "prefix", "groups", "splits", "group", "after", "limit", "at_index", "read")
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    BY_VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    SPLITS_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    AT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    since: Boundary
+    until: Boundary
+    by_value_date: bool
+    prefix: str
+    groups: _containers.RepeatedCompositeFieldContainer[AccountGroup]
+    splits: _containers.RepeatedCompositeFieldContainer[Boundary]
+    group: str
+    after: str
+    limit: int
+    at_index: int
+    read: _bank_pb2.ReadOptions
+    def __init__(self, since: _Optional[_Union[Boundary, _Mapping]] = ..., until: _Optional[_Union[Boundary, _Mapping]] = ..., by_value_date: bool = ..., prefix: _Optional[str] = ..., groups: _Optional[_Iterable[_Union[AccountGroup, _Mapping]]] = ..., splits: _Optional[_Iterable[_Union[Boundary, _Mapping]]] = ..., group: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., at_index: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class Boundary(_message.Message):
+    __slots__ = ("time_ns", "date")
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    DATE_FIELD_NUMBER: _ClassVar[int]
+    time_ns: int
+    date: str
+    def __init__(self, time_ns: _Optional[int] = ..., date: _Optional[str] = ...) -> None: ...
+
+class AccountGroup(_message.Message):
+    __slots__ = ("name", "patterns")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PATTERNS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    patterns: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., patterns: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class GetTurnoverResponse(_message.Message):
+    __slots__ = ("lines", "totals", "unmatched_accounts", "next_after", "index", "provisional", "closed")
+    LINES_FIELD_NUMBER: _ClassVar[int]
+    TOTALS_FIELD_NUMBER: _ClassVar[int]
+    UNMATCHED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
+    lines: _containers.RepeatedCompositeFieldContainer[TurnoverLine]
+    totals: _containers.RepeatedCompositeFieldContainer[TurnoverLine]
+    unmatched_accounts: _containers.RepeatedScalarFieldContainer[str]
+    next_after: str
+    index: int
+    provisional: bool
+    closed: bool
+    def __init__(self, lines: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., totals: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., unmatched_accounts: _Optional[_Iterable[str]] = ..., next_after: _Optional[str] = ..., index: _Optional[int] = ..., provisional: bool = ..., closed: bool = ...) -> None: ...
+
+class TurnoverLine(_message.Message):
+    __slots__ = ("name", "currency", "opening_balance", "debits", "credits", "count", "closing_balance", "accounts", "changes")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    OPENING_BALANCE_FIELD_NUMBER: _ClassVar[int]
+    DEBITS_FIELD_NUMBER: _ClassVar[int]
+    CREDITS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    CLOSING_BALANCE_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    currency: Currency
+    opening_balance: str
+    debits: str
+    credits: str
+    count: int
+    closing_balance: str
+    accounts: int
+    changes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., currency: _Optional[_Union[Currency, _Mapping]] = ..., opening_balance: _Optional[str] = ..., debits: _Optional[str] = ..., credits: _Optional[str] = ..., count: _Optional[int] = ..., closing_balance: _Optional[str] = ..., accounts: _Optional[int] = ..., changes: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class DryRunRequest(_message.Message):
     __slots__ = ("calls", "read", "at_index", "keep", "carried")
     class CarriedEntry(_message.Message):

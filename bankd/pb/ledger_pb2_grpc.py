@@ -104,6 +104,11 @@ class LedgerServiceStub(object):
                 request_serializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.SerializeToString,
                 response_deserializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.FromString,
                 _registered_method=True)
+        self.GetTurnover = channel.unary_unary(
+                '/bank.v1.LedgerService/GetTurnover',
+                request_serializer=bankd_dot_pb_dot_ledger__pb2.GetTurnoverRequest.SerializeToString,
+                response_deserializer=bankd_dot_pb_dot_ledger__pb2.GetTurnoverResponse.FromString,
+                _registered_method=True)
 
 
 class LedgerServiceServicer(object):
@@ -210,6 +215,13 @@ class LedgerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetTurnover(self, request, context):
+        """The opening balance, debits, credits and closing balance of a period, for each account or added up in groups, by page.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LedgerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -282,6 +294,11 @@ def add_LedgerServiceServicer_to_server(servicer, server):
                     servicer.ListClosedPeriods,
                     request_deserializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.FromString,
                     response_serializer=bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.SerializeToString,
+            ),
+            'GetTurnover': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTurnover,
+                    request_deserializer=bankd_dot_pb_dot_ledger__pb2.GetTurnoverRequest.FromString,
+                    response_serializer=bankd_dot_pb_dot_ledger__pb2.GetTurnoverResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -662,6 +679,33 @@ class LedgerService(object):
             '/bank.v1.LedgerService/ListClosedPeriods',
             bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsRequest.SerializeToString,
             bankd_dot_pb_dot_ledger__pb2.ListClosedPeriodsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTurnover(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/bank.v1.LedgerService/GetTurnover',
+            bankd_dot_pb_dot_ledger__pb2.GetTurnoverRequest.SerializeToString,
+            bankd_dot_pb_dot_ledger__pb2.GetTurnoverResponse.FromString,
             options,
             channel_credentials,
             insecure,

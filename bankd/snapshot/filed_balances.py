@@ -6,7 +6,7 @@ numpy adds up some blocks at a time, so no row becomes an object.
 from array import array
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -38,13 +38,15 @@ def _move(reader: HistoryReader, rows: range, balances: "array[int]", sign: int)
     blocks = reader.transfer_blocks(first, -(-(rows.stop - first) // ROWS_MAX))
     part = slice(rows.start - first, rows.stop - first)
     has_moved = np.frombuffer(b"".join([block.statuses for block in blocks]), np.uint8) == _OK
-    amounts = (_joined([block.amounts for block in blocks]) * has_moved * sign)[part]
+    amounts = (joined([block.amounts for block in blocks]) * has_moved * sign)[part]
     column = np.frombuffer(balances, np.int64)
-    np.subtract.at(column, _joined([block.sources for block in blocks])[part], amounts)
-    np.add.at(column, _joined([block.targets for block in blocks])[part], amounts)
+    np.subtract.at(column, joined([block.sources for block in blocks])[part], amounts)
+    np.add.at(column, joined([block.targets for block in blocks])[part], amounts)
 
 
-def _joined(columns: Sequence[Numbers]) -> npt.NDArray[np.int64]:
+def joined(columns: Sequence[Numbers], kind: type[np.integer[Any]] = np.int64) -> npt.NDArray[Any]:
+    """Return the values of these columns as one array."""
     steps = [np.zeros(len(one), np.uint8) if one.steps is None else np.asarray(one.steps) for one in columns]
-    leasts = np.repeat(np.array([one.least for one in columns], np.int64), list(map(len, columns)))
-    return np.concatenate(steps, dtype=np.int64, casting="unsafe") + leasts
+    leasts = np.repeat(np.array([one.least for one in columns], kind), list(map(len, columns)))
+    leasts += np.concatenate(steps, dtype=kind, casting="unsafe")
+    return leasts

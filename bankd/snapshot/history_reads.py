@@ -1,4 +1,4 @@
-"""Read history files for the ledger: rows by id, a page of a history, or past balances (core/ledger/filed.py).
+"""Read history files for the ledger: rows by id, pages, past balances, or payments (core/ledger/filed.py).
 
 A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the
 interpreter's lock.
@@ -24,6 +24,8 @@ from bankd.core.ledger.filed import (
     HistoryResult,
     PageRead,
     PageWanted,
+    PaymentsRead,
+    PaymentsWanted,
     RecordedRequest,
     RowKind,
     RowsRead,
@@ -36,6 +38,7 @@ from bankd.core.ledger.reads.conditions import exact_value, row_matches, tests_v
 from bankd.core.ledger.reads.history import ROWS_READ_MAX, VALUES_READ_MAX
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.filed_balances import balances_before
+from bankd.snapshot.filed_payments import read_payments
 from bankd.snapshot.history_search import Passed, Search
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history.format import HistoryBlock
@@ -147,6 +150,8 @@ def read_history(files: HistoryFiles, wanted: Wanted) -> Work[HistoryResult]:
         return (yield from _read_page(files, wanted))
     if isinstance(wanted, BalancesWanted):
         return (yield from _read_balances(files, wanted))
+    if isinstance(wanted, PaymentsWanted):
+        return (yield from blocking(partial(_read_payments, files, wanted)))
     if isinstance(wanted, BlocksWanted):
         return (yield from blocking(partial(_read_blocks, files, wanted.row)))
     return (yield from _read_rows(files, wanted))
@@ -165,6 +170,13 @@ def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
     reader = files.reader_of(row)
     blocks = tuple(reader.stored_blocks(row, STORED_BYTES_MAX))
     return PageRead((), (), None, None, 0, blocks=blocks, first_row=reader.block_rows(row).start)
+
+
+def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
+    period = range(files.first_row_at(wanted.since.time_ns), files.first_row_at(wanted.until.time_ns))
+    if wanted.row >= (end := files.first_row_behind(wanted.index)):
+        return PaymentsRead(wanted, None, files.reader(len(files.files) - 1).end_row)
+    return read_payments(files.reader_of(wanted.row), wanted, period, end)
 
 
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:

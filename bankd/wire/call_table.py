@@ -35,7 +35,7 @@ from bankd.core.ledger.validation import validate_time
 from bankd.errors import Refusal
 from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import LegKind
-from bankd.wire import operator_calls, reads
+from bankd.wire import operator_calls, reads, turnover
 from bankd.wire.by_name import NOTHING, Converter
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.records import RECORDS
@@ -245,6 +245,26 @@ _ROWS: Final = (
         answer_bytes=8192,
         feature=Feature.TRANSACTIONS,
         tenant_fields="prefix labels system at_index at_ns within",
+        is_shown_whole=True,
+    ),
+    Rpc(
+        Method.GET_TURNOVER,
+        Access.READ,
+        queries.GetTurnover,
+        queries.TurnoverPage,
+        decode="requests.decode_get_turnover",
+        encode="responses.encode_turnover",
+        checks={
+            "limit": reads.page_of("lines"),
+            "after": reads.check_after_account,
+            "prefix": reads.check_prefix,
+            "groups": turnover.check_groups,
+        },
+        complete=turnover.complete_get_turnover,
+        has_rows=True,
+        answer_bytes=_page_of(ACCOUNT_BYTES),
+        feature=Feature.TURNOVER,
+        tenant_fields="since until by_value_date prefix groups splits group after limit at_index within progress",
         is_shown_whole=True,
     ),
     Rpc(

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from enum import IntEnum, IntFlag, unique
 from typing import Final
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, PERIODS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
 
 
 @unique
@@ -44,6 +44,7 @@ class Method(IntEnum):
     GET_HOLD = 24
     LIST_HOLDS = 25
     LIST_CLOSED_PERIODS = 26
+    GET_TURNOVER = 27
 
     # between nodes
     RAFT = 32
@@ -70,6 +71,7 @@ class Feature(IntFlag):
     # All that came with cluster versions 7 to 9: transactions, currencies, holds, reports and closed periods. Every
     # released program has all of it or none. It takes four bits because clients of 0.2.0 test them one by one.
     TRANSACTIONS = 64 | 128 | 256 | 512
+    TURNOVER = 1024  # the call GetTurnover
 
 
 NO_FEATURES: Final = Feature(0)
@@ -87,4 +89,5 @@ def features_of(version_max: int) -> int:
     if version_max < MEMOS_SINCE:
         return 0
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
+    features |= Feature.TURNOVER if version_max >= PERIODS_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

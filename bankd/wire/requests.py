@@ -63,6 +63,7 @@ from bankd.wire.protobuf import ADDRESS_BYTES_MAX, is_address, parse
 from bankd.wire.reads import Read, check_account, decode_read_mode, needed_mode
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
 from bankd.wire.transactions import count_legs, decode_transactions
+from bankd.wire.turnover import PATTERNS_MAX
 
 # Each short text in a batch has its length before it, a byte below 32. Valid texts have no such bytes, so a row has at
 # most one for each column and three for tags. A batch with twice as many is refused before it is parsed, which would
@@ -72,6 +73,7 @@ _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS
 # The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 100 others.
 _LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 100) * BATCH_LEGS_MAX
 _DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the values that a dry run carries
+_GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX  # a group with one pattern has up to nine, and the splits need the rest
 
 
 @frozen
@@ -152,6 +154,12 @@ def decode_get_balance(_versions: Versions, body: bytes) -> Read | Refusal:
     request = parse(bank_pb2.GetBalanceRequest, body)
     account = AccountId(request.account.id)
     return check_account("account", account) or Read(GetBalance(account), decode_read_mode(request.read))
+
+
+def decode_get_turnover(versions: Versions, body: bytes) -> Request | Refusal:
+    if _has_more_controls(body, _GROUP_CONTROLS_MAX):
+        return _too_many_controls(PATTERNS_MAX, "patterns")
+    return _decode_by_name(RPCS[Method.GET_TURNOVER], versions, body)
 
 
 def decode_create_account(versions: Versions, body: bytes) -> Write | Refusal:

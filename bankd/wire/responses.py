@@ -49,6 +49,7 @@ from bankd.core.ledger.queries import (
     TransactionFound,
     TransferFound,
     TransfersPage,
+    TurnoverPage,
 )
 from bankd.core.ledger.reads.marks import mark_at
 from bankd.errors import Code, Refusal
@@ -84,6 +85,7 @@ from bankd.wire.records import account_message, bare_account_message, outcome_fi
 from bankd.wire.requests import Request, Write
 from bankd.wire.snapshots.block_reads import encode_blocks_found
 from bankd.wire.transactions import currency_message, encode_transactions_done, use_message
+from bankd.wire.turnover import TOO_MANY_CHANGES
 
 ACCOUNT_CREATED: Final = "Account created"
 ACCOUNT_EXISTS: Final = "Account already exists"
@@ -181,6 +183,11 @@ def encode_sums(request: Request, found: SumsFound, index: LogIndex, _age_ms: in
     # Entries were applied while the sum was made, so its own index counts. A time may have lowered that one.
     refusal = _not_applied(request, index if at_ns else found.index)
     return refusal or to_message(ledger_pb2.SumBalancesResponse, found, at_ns=at_ns).SerializeToString()
+
+
+def encode_turnover(request: Request, page: TurnoverPage, _index: LogIndex, _age_ms: int) -> bytes | Refusal:
+    refusal = TOO_MANY_CHANGES if page.is_too_large else _not_applied(request, LogIndex(page.index))
+    return refusal or to_message(ledger_pb2.GetTurnoverResponse, page).SerializeToString()
 
 
 def encode_account_created(_request: Request, created: AccountCreated, *_state: int) -> bytes:

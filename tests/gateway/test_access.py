@@ -36,6 +36,7 @@ CALLS = {
     "GetHold": lambda bank, name: ask(bank, "GetHold", hold="h1"),
     "ListHolds": lambda bank, name: ask(bank, "ListHolds"),
     "ListClosedPeriods": lambda bank, name: ask(bank, "ListClosedPeriods"),
+    "GetTurnover": lambda bank, name: ask(bank, "GetTurnover"),
 }
 
 

@@ -25,3 +25,21 @@ async def test_trial_balances_of_several_times_in_files_are_made_beside_payments
         for number in range(0, 26, 2):
             nursery.start_soon(ask, number)
     assert found == {number: (number, number, True) for number in range(0, 26, 2)}
+
+
+async def test_more_turnovers_than_a_node_keeps_are_made_from_files_beside_payments(cluster, client):
+    await open_two(client)
+    await pay(client, 26)
+    await wait_filed(cluster, 24)
+    bank, found = client.bank, {}
+
+    async def ask(number):
+        since, until = [(await bank.get_transfer_status(f"t{one}")).time_ns for one in (number, 25)]
+        [line] = (await bank.turnover(since=since, until=until, by="time", prefix="b")).accounts
+        found[number] = (line.opening_balance, line.credits)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(pay, client, 10, 26)
+        for number in range(25):
+            nursery.start_soon(ask, number)
+    assert found == {number: (number, 25 - number) for number in range(25)}

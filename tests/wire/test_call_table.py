@@ -35,6 +35,7 @@ FIRST_FIELDS = {
     Method.LIST_HOLDS: "account after limit",
     Method.LIST_CURRENCIES: "",
     Method.LIST_CLOSED_PERIODS: "",
+    Method.GET_TURNOVER: "since until by_value_date prefix groups splits group after limit at_index",
 }
 
 

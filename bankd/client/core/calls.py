@@ -56,6 +56,7 @@ from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, en
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error
+from bankd.wire.turnover import check_together
 
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
 _TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
@@ -170,6 +171,11 @@ def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: 
 
     query = queries.SumBalances(_prefix(prefix), packed_labels(labels), system, at.index, at.time_ns)
     return read_call(query, mode, decode)
+
+
+def get_turnover(query: queries.GetTurnover, mode: ReadMode) -> Call[queries.TurnoverPage]:
+    _raise_if(check_together(query))
+    return read_call(query, mode, lambda body: codec.decode_answer(queries.TurnoverPage, body)[0])
 
 
 def list_currencies(mode: ReadMode) -> Call[tuple[Currency, ...]]:

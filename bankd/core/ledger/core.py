@@ -13,7 +13,7 @@ contains, and nothing is raised.
 | `apply_expiries` | ends the holds that are due |
 | `openings` | decides requests to open an account |
 | `state/` | accounts, settings, currencies, open holds, closed periods, and the rows of the history with indexes |
-| `reads/` | pages of the history, of changes and of past accounts, holds, sums, and dry runs |
+| `reads/` | pages of the history, of changes and of past accounts, holds, sums, turnover, and dry runs |
 | `filed` | rows and requests that have left the memory for history files |
 | `digest` | the state digest |
 | `frozen` | the state at one log index in blocks, for snapshots |
@@ -55,6 +55,7 @@ from bankd.core.ledger.filed import (
     Filed,
     PageRead,
     PageWanted,
+    PaymentsRead,
     RowsRead,
     RowsWanted,
     Wanted,
@@ -79,6 +80,7 @@ from bankd.core.ledger.queries import (
     GetHold,
     GetTransaction,
     GetTransfer,
+    GetTurnover,
     ListAccounts,
     ListChanges,
     ListClosedPeriods,
@@ -104,6 +106,7 @@ from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.reads.past_accounts import PastAccounts
 from bankd.core.ledger.reads.past_balances import PastBalances
 from bankd.core.ledger.reads.sums import Summation, Sums
+from bankd.core.ledger.reads.turnover import Turnovers
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import StateHead
@@ -155,6 +158,12 @@ class Ledger:
     leg_work: int = attrs.field(init=False, default=0)  # see `Recorder`; for estimates, and no part of the state
     _sums: Sums = attrs.field(
         init=False, default=attrs.Factory(lambda own: Sums(own._accounts, own._past), takes_self=True)
+    )
+    _turnovers: Turnovers = attrs.field(
+        init=False,
+        default=attrs.Factory(
+            lambda own: Turnovers(own._accounts, own._transfers, own._past, own._periods), takes_self=True
+        ),
     )
     _dry_runs: DryRuns = attrs.field(
         init=False,
@@ -259,13 +268,15 @@ class Ledger:
         """Pass an entry without commands, such as a configuration. Only `applied_index` changes."""
         self._advance(index)
 
-    def supply(self, read: RowsRead | BalancesRead) -> None:
+    def supply(self, read: RowsRead | BalancesRead | PaymentsRead) -> None:
         """Bring the rows or the balances that `apply` or `read` wanted. Rows count until other ones are asked for."""
         if isinstance(read, BalancesRead):
             self._past.supply(read)
-            return
-        self._supplied = read.wanted
-        self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
+        elif isinstance(read, PaymentsRead):
+            self._turnovers.supply(read)
+        else:
+            self._supplied = read.wanted
+            self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
 
     def _unread_by_entry(self, filed: Filed, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
         supplied = self._supplied
@@ -363,6 +374,8 @@ class Ledger:
             return prepare_holds(self._holds, self._accounts, query)
         if isinstance(query, DryRun):
             return self._step_dry_run(query, clock_ns or 0) is not None
+        if isinstance(query, GetTurnover):
+            return self._turnovers.step(query, self.applied_index, self._time_at(clock_ns or 0)) is not False
         if isinstance(query, SumBalances):
             return self._sums.step(query, self.applied_index, self._time_at(clock_ns or 0)) is not None
         return True
@@ -392,6 +405,8 @@ class Ledger:
                 return ClosingsFound(self._periods.closings)
             case SumBalances():
                 return self._sums.take(query, self.applied_index, self._time_at(clock_ns))
+            case GetTurnover():
+                return self._turnovers.page(query, self.applied_index, self._time_at(clock_ns))
             case DryRun():
                 while (result := self._step_dry_run(query)) is None:
                     pass

@@ -17,7 +17,7 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.queries import ChangePosition, ListTransfers, Moment
+from bankd.core.ledger.queries import Boundary, ChangePosition, ListTransfers, Moment
 from bankd.core.ledger.state.blocks import StateHead
 from bankd.types import LogIndex
 
@@ -150,6 +150,38 @@ class BalancesRead:
     goal_index: int  # the log index of that row
 
 
+@attrs.frozen(eq=False)
+class Payments:
+    """Some rows, counted from 0, as columns of numbers. Refused ones and those of amount 0 move nothing."""
+
+    sources: Sequence[int]
+    targets: Sequence[int]
+    amounts: Sequence[int]
+    statuses: bytes
+    first_rows: Sequence[int]  # of each run of rows that were recorded at one time
+    times: Sequence[int]  # of each run
+    dated_rows: Sequence[int] = ()  # that count on a value date
+    days: Sequence[int] = ()  # of these rows (`day_number`)
+
+
+@attrs.frozen(eq=False)
+class PaymentsWanted:
+    """Some of the rows that may count for the turnover of a period. The answer is a `PaymentsRead`."""
+
+    row: int  # from this one on, which is in a file
+    index: int  # up to this log index
+    since: Boundary
+    until: Boundary
+    by_value_date: bool
+
+
+@attrs.frozen(eq=False)
+class PaymentsRead:
+    wanted: PaymentsWanted
+    payments: Payments | None  # it may also have rows outside the period
+    next_row: int
+
+
 @attrs.frozen
 class BlocksWanted:
     """Some stored blocks, from the one that has this row on. The answer is a `PageRead` with nothing but `blocks`."""
@@ -175,5 +207,5 @@ class PageRead:
     first_row: int = 0  # of `blocks`
 
 
-HistoryResult = RowsRead | PageRead | BalancesRead
-Wanted = RowsWanted | PageWanted | BalancesWanted | BlocksWanted
+HistoryResult = RowsRead | PageRead | BalancesRead | PaymentsRead
+Wanted = RowsWanted | PageWanted | BalancesWanted | PaymentsWanted | BlocksWanted

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 PAGE_RECORDS_MAX: Final = 1000  # of every list: accounts, holds, transfers and changes
 PAGE_RECORDS_DEFAULT: Final = 100  # for a request without a limit
+TURNOVER_CHANGES_MAX: Final = 500_000  # lines of groups times parts of the period; each takes 16 bytes at the node
 
 
 @frozen
@@ -81,6 +82,42 @@ class SumBalances:
     at_index: int = 0
     at_ns: int = 0
     within: tuple[str, ...] = ()
+
+
+@attrs.frozen
+class Boundary:
+    """Where a period begins or ends. The caller knows the time zone, so it says which day begins there."""
+
+    time_ns: int
+    date: str = ""  # the first day that begins at this time or later, as in 2026-12-01
+
+
+@attrs.frozen
+class AccountGroup:
+    name: str
+    patterns: tuple[str, ...]  # each is an id, or a prefix that ends with `*`
+
+
+@attrs.frozen
+class GetTurnover:
+    """A page of the turnover of a period (K51): at most `limit` lines (1 to 1,000), of accounts or of groups."""
+
+    since: Boundary | None = None  # None: from the beginning
+    until: Boundary | None = None  # None: no end
+    by_value_date: bool = False
+    prefix: str = ""
+    groups: tuple[AccountGroup, ...] = ()
+    splits: tuple[Boundary, ...] = ()  # cut the period into parts, for the `changes` of groups
+    group: str | None = None  # list the accounts of this group, or with "" those of none
+    after: str = ""  # an account, or the number of lines of groups on earlier pages
+    limit: int = 100
+    at_index: int = 0  # 0: that of the period's closing, or else the latest
+    within: tuple[str, ...] = ()
+    progress: dict[Any, Any] = attrs.field(init=False, factory=dict, repr=False, eq=False)  # of `reads.turnover`
+
+    @property
+    def lists_groups(self) -> bool:
+        return bool(self.groups) and self.group is None
 
 
 @attrs.frozen(eq=False)  # as for sums
@@ -196,6 +233,7 @@ Query = (
     | ListCurrencies
     | ListClosedPeriods
     | SumBalances
+    | GetTurnover
     | DryRun
     | GetAccount
     | ListAccounts
@@ -264,6 +302,33 @@ class SumsFound:
     sums: tuple[BalanceSum, ...]
     index: LogIndex
     provisional: bool = False  # `at_ns` has not come yet
+
+
+@attrs.frozen
+class TurnoverLine:
+    """The figures of an account, or of several with one currency. All amounts may pass 64 bits."""
+
+    name: str  # of the account or the group; empty for a total, and for the accounts of no group
+    currency: Currency
+    opening_balance: int
+    debits: int
+    credits: int
+    count: int
+    closing_balance: int
+    accounts: int
+    changes: tuple[int, ...] = ()  # credits less debits, in each part of a period that is split
+
+
+@attrs.frozen
+class TurnoverPage:
+    lines: tuple[TurnoverLine, ...] = ()
+    totals: tuple[TurnoverLine, ...] = ()  # of all selected accounts, for each currency
+    unmatched_accounts: tuple[str, ...] = ()  # the first ones that match no pattern
+    next_after: str = ""  # empty: this is the last page. Otherwise it may be short, or empty
+    index: int = 0
+    provisional: bool = False
+    closed: bool = False
+    is_too_large: bool = False  # there would be too many `changes`, so the node refuses the query
 
 
 @attrs.frozen
@@ -353,6 +418,7 @@ Answer = (
     | CurrenciesFound
     | ClosingsFound
     | SumsFound
+    | TurnoverPage
     | DryRunDone
     | AccountFound
     | AccountsPage

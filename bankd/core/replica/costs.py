@@ -21,6 +21,7 @@ from bankd.core.ledger.queries import (
     SumsFound,
     TransactionFound,
     TransfersPage,
+    TurnoverPage,
 )
 from bankd.core.ledger.state.sorted_ids import RUN_IDS_MAX
 from bankd.core.replica.effects import ReadDone, Result
@@ -70,6 +71,8 @@ def answering_ns(result: Result, account_count: int) -> int:
         return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
     if isinstance(page, HoldsPage):
         return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_HOLD_NS * page.holds_read
+    if isinstance(page, TurnoverPage):
+        return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.lines) + len(page.totals))
     if isinstance(page, BlocksFound):
         return READ_NS + BLOCK_NS * (len(page.parts) or 1)
     if isinstance(page, DryRunDone):

@@ -25,7 +25,7 @@ from typing import Final, assert_never
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import BalancesRead, BalancesWanted, HistoryResult, PageRead, RowsRead, RowsWanted, Wanted
+from bankd.core.ledger.filed import BlocksWanted, HistoryResult, PageRead, PageWanted, Wanted
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -217,10 +217,10 @@ class Reads:
         self, read: FiledRead, ledger: Ledger, now_ns: int, clock_ns: int
     ) -> ReadDone | Refusal | FiledRead | None:
         """Answer a read for which the driver has read history files. Return None if it must be prepared further."""
-        if not isinstance(read.wanted, RowsWanted | BalancesWanted):
+        if isinstance(read.wanted, PageWanted | BlocksWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
-        assert isinstance(read.result, RowsRead | BalancesRead), f"{read.result} has no rows or balances"
+        assert not isinstance(read.result, PageRead | None), f"{read.result} has no rows or balances"
         ledger.supply(read.result)
         return self.answer(read.call, ledger, now_ns, clock_ns) if ledger.prepare(read.call.query) else None
 

@@ -11,6 +11,7 @@ from typing import Final
 import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
+from bankd.core.days import day_number
 from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
@@ -85,8 +86,8 @@ class ValueDatesBuilder:
 
     def add(self, dates: Collection[str]) -> None:
         """Add the value dates of the next block."""
-        self._earliest.append(int(min(dates, default="0").replace("-", "")))
-        self._latest.append(int(max(dates, default="0").replace("-", "")))
+        self._earliest.append(day_number(min(dates, default="")))
+        self._latest.append(day_number(max(dates, default="")))
 
     def encode(self) -> bytes:
         return encode_numbers(self._earliest) + encode_numbers(self._latest)

@@ -15,6 +15,7 @@ from bankd.core.ledger.filed import (
     HistoryFile,
     PageRead,
     PageWanted,
+    PaymentsWanted,
     RecordedRequest,
     RowKind,
     RowsRead,
@@ -219,7 +220,7 @@ class FiledLedger:
         return outcomes
 
     def read(self, query):
-        while isinstance(answer := self.ledger.read(query), RowsWanted | BalancesWanted):
+        while isinstance(answer := self.ledger.read(query), RowsWanted | BalancesWanted | PaymentsWanted):
             self.meanwhile()
             self.ledger.supply(self.files.answer(answer))
         if isinstance(answer, PageWanted):

@@ -150,6 +150,12 @@ def _reads(t):
     changes = {"after": "0", "kinds": KINDS, "limit": 1000, "wait_ms": 1, "with_suffix": True, "after_suffix": ""}
     by_account = (Method.GET_BALANCE, Method.GET_ACCOUNT, Method.LIST_TRANSFERS, Method.LIST_CHANGES, Method.LIST_HOLDS)
     foreign = ("b-paid", "b-whole", "b-whole#1", "b-hold", "t-taken", "t-whole", "mixed#2")
+    groups = [{"name": "own", "patterns": ["a:*"]}, {"name": "others", "patterns": ["b:*", "@opening"]}]
+
+    def day(number):
+        return {"time_ns": number * 86_400 * 10**9, "date": f"1970-01-0{number + 1}"}
+
+    period = {"since": day(0), "until": {"time_ns": 7_258_118_400 * 10**9, "date": "2200-01-01"}, "by_value_date": True}
     return [
         *[(method, of(account), DENIED) for method in by_account for account in ("b:1", "c", "ext")],
         *[(method, {}, DENIED) for method in by_account[2:]],
@@ -168,6 +174,10 @@ def _reads(t):
         (Method.SUM_BALANCES, {"prefix": "d"}, 'balance: "7"'),
         (Method.SUM_BALANCES, {"labels": {"k": "secret 0"}}, "index"),
         (Method.SUM_BALANCES, {"prefix": "@"}, DENIED),
+        (Method.GET_TURNOVER, {"after": "a:z", "limit": 1, "at_index": 10, **STALE}, 'name: "d:1"'),
+        (Method.GET_TURNOVER, {**period, "groups": groups, "splits": [day(1)]}, 'unmatched_accounts: "d:1"'),
+        (Method.GET_TURNOVER, {"groups": groups, "group": "", "prefix": "d"}, 'credits: "7"'),
+        (Method.GET_TURNOVER, {"prefix": "b:"}, DENIED),
         (Method.LIST_TRANSFERS, {**of("a:1"), "kinds": KINDS, "limit": 1000}, "too-poor"),
         (Method.LIST_TRANSFERS, {**of("a:1"), **conditions}, t + "ok"),
         (Method.LIST_TRANSFERS, {**of("a:2"), **unused}, "mixed#1"),

@@ -17,7 +17,7 @@ Columns of numbers are arrays, so numpy can work on them in place. An account ta
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import chain, takewhile
 from operator import methodcaller
 from typing import TYPE_CHECKING, Final
@@ -212,6 +212,13 @@ class Accounts:
         """Return when an account was opened: log index and timestamp."""
         return self._created_indexes[number], self._created_times[number]
 
+    def created_times(self, begin: int, end: int) -> "array[int]":
+        return self._created_times[begin:end]
+
+    def count_opened_before(self, time_ns: int) -> int:
+        """Return how many accounts there were right before this time, `@opening` included."""
+        return bisect_left(self._created_times, time_ns, OPENING_NUMBER + 1)
+
     def first_opened_at(self, index: int) -> int:
         """Return the number of the first account that was opened at this log index or later, or that of the next one to
         be opened.
@@ -269,14 +276,17 @@ class Accounts:
         records = tuple([self.record(number, self.balances[number], time_ns) for number in numbers])
         return AccountsPage(records, bool(next_after), next_after if query.labels else "")
 
-    def find_page(self, query: ListAccounts, *, count: int) -> tuple[list[int], str]:
+    def find_page(
+        self, query: ListAccounts, *, count: int, is_wanted: Callable[[int], bool] = lambda number: True
+    ) -> tuple[list[int], str]:
         """Return the numbers of a page of the first `count` accounts, and the id that the next page follows, or "".
 
         The page ends early, and may even be empty, if many other accounts were skipped.
         """
         if count == OPENING_NUMBER + 1:  # a moment before the first account, whose list shall have one page
             is_selected = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within)) and not query.labels
-            return [OPENING_NUMBER] if is_selected and query.system and query.after < OPENING_ACCOUNT else [], ""
+            is_on_page = is_selected and query.system and query.after < OPENING_ACCOUNT and is_wanted(OPENING_NUMBER)
+            return [OPENING_NUMBER] if is_on_page else [], ""
         while not self.prepare_page():
             pass
         limit, found = min(max(query.limit, 1), PAGE_RECORDS_MAX), list[int]()
@@ -286,7 +296,7 @@ class Accounts:
         )
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]
-            if number >= count or not has_labels(self.settings.labels[number], query.labels):
+            if number >= count or not (has_labels(self.settings.labels[number], query.labels) and is_wanted(number)):
                 if ids_read >= IDS_READ_MAX:
                     return found, id_
             elif len(found) == limit:

@@ -31,8 +31,9 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.columns import NO_VALUES, STORED, Values
+from bankd.core.days import day_number
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import Filed, FiledTransfer
+from bankd.core.ledger.filed import Filed, FiledTransfer, Payments
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import currency_of_leg
@@ -425,6 +426,14 @@ class Transfers:
             unknown_pairs=[self._unknown_pairs[begin + row] for row in named_rows(statuses, sources, targets)],
             optional={name: values for name, one in self._optional.items() if (values := one.block(begin, end))},
         )
+
+    def payments(self, begin: int, end: int, *, with_dates: bool) -> Payments:
+        """Return what these rows have moved, and when."""
+        rows, (runs, _) = slice(begin - self.index.base, end - self.index.base), self.runs.rows(begin, end, end - begin)
+        moved = (self._sources[rows], self._targets[rows], self._amounts[rows], bytes(self._statuses[rows]))
+        first_rows = [row - begin for row in runs.first_rows]
+        dates = self.block("value_date", begin, end) if with_dates else {}
+        return Payments(*moved, first_rows, runs.times, list(dates), list(map(day_number, dates.values())))
 
     def block(self, name: str, begin: int, end: int) -> dict[int, Any]:
         """Return the values of these rows in an optional column, by row counted from `begin`."""

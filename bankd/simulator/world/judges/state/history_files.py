@@ -18,6 +18,7 @@ from bankd.core.ledger.filed import (
     HistoryFile,
     PageRead,
     PageWanted,
+    PaymentsWanted,
     RowKind,
     RowsRead,
     RowsWanted,
@@ -96,7 +97,7 @@ class HistoryFiles:
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
             return ledger.filed_page(answer, page)
-        assert not isinstance(answer, BalancesWanted | BlocksWanted), "no judge asks for past accounts or for blocks"
+        assert not isinstance(answer, BalancesWanted | PaymentsWanted | BlocksWanted), "no judge asks for these"
         return answer
 
     def _read_rows(self, wanted: RowsWanted) -> RowsRead:

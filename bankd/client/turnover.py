@@ -1,0 +1,276 @@
+"""Ask for the turnover of a period, once for both clients (see operations.py)."""
+
+from collections.abc import Iterable, Mapping
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from typing import Literal, Protocol
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.core.arguments import moment, one_of, read_mode, start_of_day, text, time_zone, whole
+from bankd.client.operations import Client, run
+from bankd.client.result_parts import currency_json, rfc3339, without_none
+from bankd.client.statements import Period, is_utc, local_time, period_of
+from bankd.core.ledger import queries
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, GetTurnover, TurnoverPage
+from bankd.json_result import Json, json_result
+from bankd.types import LINEARIZABLE, AtLeast, LogIndex, ReadMode
+from bankd.wire.turnover import PARTS_MAX
+
+
+@json_result
+@attrs.frozen
+class TurnoverLine:
+    """The figures of one account in a period, or the sums of so many `accounts` of one currency.
+
+    `debits` is what was paid and `credits` what was received, in minor units, and `count` says how many payments these
+    were. `opening_balance` less `debits` plus `credits` is `closing_balance`. All may pass 64 bits.
+
+    `days` is filled only for groups, with `daily`. It has the credits less the debits of each day on which they differ.
+    """
+
+    name: str  # of the account or the group; empty in `totals` and `unmatched`
+    currency: str  # its code; empty for the default currency while that has none
+    exponent: int
+    opening_balance: int
+    debits: int
+    credits: int
+    count: int
+    closing_balance: int
+    accounts: int = 1
+    days: Mapping[date, int] = attrs.field(factory=dict, hash=False)
+
+    @property
+    def account(self) -> str:
+        """The id of the account, if this is the line of one. It is the same as `name`."""
+        return self.name
+
+    @property
+    def change(self) -> int:
+        """The credits less the debits."""
+        return self.credits - self.debits
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        figures = ("opening_balance", "debits", "credits", "count", "closing_balance", "accounts")
+        return without_none(
+            {
+                "name": self.name or None,
+                **currency_json(self.currency, self.exponent),
+                **{name: str(getattr(self, name)) for name in figures},
+                "days": {day.isoformat(): str(change) for day, change in self.days.items()} or None,
+            }
+        )
+
+
+@json_result
+@attrs.frozen
+class Turnover:
+    """What accounts paid and received from `since` to right before `until`, as of the log index `index`.
+
+    Attributes:
+      accounts: a line for each account, in byte order of their ids. With `groups` it is empty, unless a `group` was
+        named.
+      groups: a line for each group and each currency in which it has an account, in the order of the groups.
+      unmatched: with `groups`, a line for each currency that has accounts which match no pattern.
+      unmatched_accounts: the first 10 of those accounts.
+      totals: a line for each currency, of all accounts that `prefix` selects, also of those that are not listed.
+      provisional: the period was not over by the node's clock, so more may follow.
+      closed: the period is closed, so these figures never change.
+      next_after: with `limit`, the `after` of the next accounts. It is empty if all were listed.
+    """
+
+    accounts: tuple[TurnoverLine, ...]
+    groups: tuple[TurnoverLine, ...]
+    unmatched: tuple[TurnoverLine, ...]
+    unmatched_accounts: tuple[str, ...]
+    totals: tuple[TurnoverLine, ...]
+    since_ns: int
+    until_ns: int | None
+    by: str
+    index: int = attrs.field(eq=False)
+    provisional: bool = attrs.field(eq=False)
+    closed: bool = attrs.field(eq=False)
+    next_after: str = ""
+    timezone: tzinfo = attrs.field(default=UTC, eq=False, repr=False)
+
+    @property
+    def since(self) -> datetime | None:
+        """When the period begins, in its time zone. It is None if the period begins with the bank."""
+        return local_time(self.since_ns, self.timezone) if self.since_ns else None
+
+    @property
+    def until(self) -> datetime | None:
+        """When the next period begins, in its time zone. It is None if this one has no end."""
+        return None if self.until_ns is None else local_time(self.until_ns, self.timezone)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return without_none(
+            {
+                "since": rfc3339(self.since_ns) if self.since_ns else None,
+                "until": None if self.until_ns is None else rfc3339(self.until_ns),
+                "timezone": None if is_utc(self.timezone) else str(self.timezone),
+                "by": self.by,
+                "index": str(self.index),
+                "provisional": self.provisional or None,
+                "closed": self.closed or None,
+                "accounts": [line.to_dict() for line in self.accounts],
+                "groups": [line.to_dict() for line in self.groups] or None,
+                "unmatched": [line.to_dict() for line in self.unmatched] or None,
+                "unmatched_accounts": list(self.unmatched_accounts) or None,
+                "totals": [line.to_dict() for line in self.totals],
+                "next_after": self.next_after or None,
+            }
+        )
+
+
+class TurnoverOperations(Client, Protocol):
+    """The method for turnover."""
+
+    async def turnover(
+        self: Client,
+        month: str | date | None = None,
+        *,
+        since: TimeLike | None = None,
+        until: TimeLike | None = None,
+        timezone: tzinfo | str = UTC,
+        by: Literal["time", "value-date"] = "value-date",
+        prefix: str = "",
+        groups: Mapping[str, Iterable[str]] | None = None,
+        group: str | None = None,
+        daily: bool = False,
+        after: TextLike = "",
+        limit: IntLike | None = None,
+        at_index: IntLike | None = None,
+        read: ReadMode | None = None,
+        timeout_s: float | None = None,
+    ) -> Turnover:
+        """Return the opening balance, the debits, the credits and the closing balance of each account in a period.
+
+        The figures agree with each account's `statement`. An opening balance is a credit, and a debit of `@opening`,
+        on the day when the account was opened.
+
+        Args:
+          month: the period, as a text such as "2026-11", or as any date in that month.
+          since: in place of `month`, where the period begins. Without it, the period begins with the bank.
+          until: where the next period begins. Without it, the period has no end.
+          timezone: the zone in which months and days begin, or its name.
+          by: with "value-date", a transfer counts on its value date if it has one, and the period must consist of whole
+            days. With "time", it counts when it was recorded.
+          prefix: only the accounts whose ids begin with it.
+          groups: names, each with its patterns, such as `{"Customers": ["wallet:*"], "Fees": ["fees"]}`. The node then
+            adds up the accounts of each group. A pattern is an id, or a prefix followed by `*`. An id wins, and
+            otherwise the longest prefix. There may be 5,000 patterns.
+          group: with `groups`, list the accounts of this group instead, or with "" those that match no pattern.
+          daily: with `groups`, also return the change of each day. The period may have 366 days.
+          after: list only the accounts whose ids follow this one.
+          limit: list at most so many accounts. To go on, pass the result's `next_after` as `after`, and its `index` as
+            `at_index`.
+          at_index: leave out what was recorded after this log index. The default is the index of the period's closing,
+            or else the latest one.
+          read: by default the read is linearizable, whatever the client's read mode is.
+          timeout_s: the time limit for each page of 1,000 lines. For the first one the node reads the whole period.
+
+        Raises:
+          ValueError: the period is missing or invalid, or there is no such time zone.
+          InvalidArgument: the groups are invalid, or `group` is none of them.
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old (reason
+            "PROGRAM_TOO_OLD").
+        """
+        if month is None and since is None and until is None:
+            raise ValueError('a turnover needs a period: a month such as "2026-11", or since or until')
+        has_beginning = month is not None or since is not None
+        period = period_of(month, since if has_beginning else 0, until, time_zone(timezone), "a turnover")
+        by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
+        if by_value_date:
+            period.check_whole_days()
+        query = GetTurnover(
+            since=_boundary(period, period.since_ns, by_value_date) if has_beginning else None,
+            until=None if period.until_ns is None else _boundary(period, period.until_ns, by_value_date),
+            by_value_date=by_value_date,
+            prefix=text("prefix", prefix),
+            groups=() if groups is None else _groups(groups),
+            group=None if group is None else text("group", group),
+            after=text("after", after),
+            at_index=0 if at_index is None else _positive("at_index", at_index),
+        )
+        if query.lists_groups and (after or limit is not None):
+            raise ValueError("after and limit select accounts, so with groups they need a group")
+        days = _days(period, query) if daily else []
+        starts = [Boundary(moment("day", start_of_day(day, period.zone)), day.isoformat()) for day in days[1:]]
+        query = attrs.evolve(query, splits=tuple(starts))
+        most = None if limit is None else _positive("limit", limit)
+        page = await _read_pages(self, query, most, read_mode(read, None, LINEARIZABLE), timeout_s)
+        lines = tuple([_line(line, days) for line in page.lines])
+        return Turnover(
+            accounts=() if query.lists_groups else lines,
+            groups=tuple([line for line in lines if line.name]) if query.lists_groups else (),
+            unmatched=tuple([line for line in lines if not line.name]),
+            unmatched_accounts=page.unmatched_accounts,
+            totals=tuple([_line(line, []) for line in page.totals]),
+            since_ns=period.since_ns,
+            until_ns=period.until_ns,
+            by=by,
+            index=page.index,
+            provisional=page.provisional,
+            closed=page.closed,
+            next_after=page.next_after,
+            timezone=period.zone,
+        )
+
+
+async def _read_pages(
+    client: Client, query: GetTurnover, limit: int | None, mode: ReadMode, timeout_s: float | None
+) -> TurnoverPage:
+    """Return one page that has all lines, or the first `limit`."""
+    first, lines = None, list[queries.TurnoverLine]()
+    while True:
+        left = PAGE_RECORDS_MAX if limit is None else min(limit - len(lines), PAGE_RECORDS_MAX)
+        page = await run(client, calls.get_turnover(attrs.evolve(query, limit=left), mode), timeout_s)
+        first = first or page
+        lines += page.lines
+        if not page.next_after or len(lines) == limit:
+            return attrs.evolve(first, lines=tuple(lines), next_after=page.next_after)
+        query, mode = attrs.evolve(query, after=page.next_after, at_index=page.index), AtLeast(LogIndex(page.index))
+
+
+def _boundary(period: Period, time_ns: int, begins_day: bool) -> Boundary:
+    day = period.day_of(time_ns) if begins_day else period.day_of(time_ns - 1) + timedelta(days=1)
+    return Boundary(time_ns, day.isoformat())
+
+
+def _groups(groups: Mapping[str, Iterable[str]]) -> tuple[AccountGroup, ...]:
+    if not isinstance(groups, Mapping) or any(isinstance(patterns, str) for patterns in groups.values()):
+        raise TypeError('groups must have a list of patterns for each name, as in {"Customers": ["wallet:*"]}')
+    made = [
+        AccountGroup(text("the name of a group", name), tuple([text("a pattern", one) for one in patterns]))
+        for name, patterns in groups.items()
+    ]
+    return tuple(made) or (AccountGroup("empty", ()),)  # without any group, the node would list the accounts
+
+
+def _days(period: Period, query: GetTurnover) -> list[date]:
+    """Return the days that have a part in the period."""
+    if not query.lists_groups or query.since is None or query.until is None:
+        raise ValueError("daily needs groups, no group, and a period with a beginning and an end")
+    count = (date.fromisoformat(query.until.date) - period.first_day).days
+    if count > PARTS_MAX:
+        raise ValueError(f"with daily, a period has at most {PARTS_MAX} days, not {count}")
+    return [period.first_day + timedelta(days=number) for number in range(count)]
+
+
+def _positive(name: str, given: IntLike) -> int:
+    if not 0 < (number := whole(name, given)) < 2**64:
+        raise ValueError(f"{name} must be 1 or more, and fit into 64 bits, unlike {number}")
+    return number
+
+
+def _line(line: queries.TurnoverLine, days: list[date]) -> TurnoverLine:
+    changes = line.changes or (line.credits - line.debits,)  # a period of one day is not split
+    return TurnoverLine(
+        *(line.name, line.currency.code, line.currency.exponent),
+        *(line.opening_balance, line.debits, line.credits, line.count, line.closing_balance, line.accounts),
+        days={day: change for day, change in zip(days, changes, strict=False) if change},
+    )

@@ -1,0 +1,343 @@
+"""Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
+
+A tally is the work for one question, as of one log index. It goes in steps, and other calls take their turns between:
+
+1. `past_balances` finds what all accounts held at the beginning of the period, by record time.
+2. Each selected account is assigned to a *line*: that of its group and its currency.
+3. The rows that were recorded in the period are added (`turnover_columns`). By value date, so are the rows outside it
+   that are dated across one of its ends. An opening balance is added as a payment from `@opening`.
+4. The accounts are added up into their lines.
+
+Rows and accounts never change up to a log index, so a tally needs no copy of the ledger. The last tallies are kept for
+further pages, and for a call that is repeated after a timeout.
+
+Limits: a tally takes 41 bytes for each account, or up to 73 with value dates and large amounts. So at most TALLIES_MAX
+are kept, and fewer in a large bank. While so many are unfinished, a further question helps to finish one.
+"""
+
+from array import array
+from bisect import bisect_left
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from bankd.core.days import DAY_NS, ended_everywhere_ns
+from bankd.core.ledger.commands import Closing
+from bankd.core.ledger.filed import BalancesWanted, Payments, PaymentsRead, PaymentsWanted
+from bankd.core.ledger.queries import (
+    TURNOVER_CHANGES_MAX,
+    AccountGroup,
+    Boundary,
+    GetTurnover,
+    ListAccounts,
+    Moment,
+    TurnoverLine,
+    TurnoverPage,
+    selected_prefixes,
+)
+from bankd.core.ledger.reads.past_balances import Past, PastBalances
+from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.periods import Periods
+from bankd.core.ledger.state.transfers import Transfers
+from bankd.types import Currency, LogIndex, Reason
+
+if TYPE_CHECKING:
+    from bankd.core.ledger.reads.turnover_columns import TurnoverColumns
+
+STEP_ACCOUNTS: Final = 2_048  # 2 to 4 ms
+STEP_ROWS: Final = 8_192  # in memory: 3 ms if each has a value date
+TALLIES_MAX: Final = 8
+KEPT_ACCOUNTS_MAX: Final = 1_000_000  # in all tallies together, unless only two are kept
+PAGE_CHANGES_MAX: Final = 5_000
+UNMATCHED_MAX: Final = 10
+
+_BEGINNING: Final = Boundary(0, "")
+_NO_END: Final = Boundary(2**64 - 1, "9999-99-99")
+_NOT_SELECTED: Final = 0  # the line of the accounts that the prefixes leave out
+
+_Wanted = BalancesWanted | PaymentsWanted
+_Steps = Iterator[_Wanted | None]
+
+
+class Patterns:
+    """Finds the group of an account. An id comes before all prefixes, and a longer prefix before a shorter one."""
+
+    def __init__(self, groups: Sequence[AccountGroup]) -> None:
+        places = {pattern: place for place, group in enumerate(groups) for pattern in group.patterns}
+        self._ids = {pattern: place for pattern, place in places.items() if not pattern.endswith("*")}
+        self._prefixes = {pattern[:-1]: place for pattern, place in places.items() if pattern.endswith("*")}
+        self.lengths = sorted(set(map(len, self._prefixes)), reverse=True)
+        self.no_group = len(groups)
+
+    def group_of(self, account: str) -> int:
+        """Return the place of the account's group, or `no_group`."""
+        if account in self._ids:
+            return self._ids[account]
+        for length in self.lengths:
+            if (place := self._prefixes.get(account[:length])) is not None:
+                return place
+        return self.no_group
+
+
+@attrs.define(eq=False)
+class _Line:
+    """The sums of the accounts of one group and one currency."""
+
+    number: int
+    name: str  # of the group; empty: its accounts match no pattern
+    currency: int
+    opening_balance: int = 0
+    debits: int = 0
+    credits: int = 0
+    count: int = 0
+    accounts: int = 0
+
+    @property
+    def figures(self) -> tuple[int, int, int, int]:
+        return self.opening_balance, self.debits, self.credits, self.count
+
+    def add(self, figures: tuple[int, int, int, int], accounts: int) -> None:
+        self.opening_balance += figures[0]
+        self.debits += figures[1]
+        self.credits += figures[2]
+        self.count += figures[3]
+        self.accounts += accounts
+
+
+class Tally:
+    """The work for one question, and then its result. `question` has the log index, and names no page."""
+
+    _columns: "TurnoverColumns"
+
+    def __init__(self, accounts: Accounts, transfers: Transfers, past: PastBalances, question: GetTurnover) -> None:
+        self.question, self.is_done, self.is_too_large = question, False, False
+        self._accounts, self._transfers, self._past = accounts, transfers, past
+        self._index = LogIndex(question.at_index)
+        self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
+        self._count = accounts.first_opened_at(self._index + 1)
+        self._line_of, self._is_listed = array("i"), bytearray()  # by account number
+        self._lines = [_Line(_NOT_SELECTED, "", 0)]  # by number
+        self._shown: list[_Line] = []  # those with an account, in the order of the answer
+        self._totals: dict[int, _Line] = {}  # by currency
+        self._unmatched: list[str] = []
+        self._wanted: PaymentsWanted | None = None
+        self._read: PaymentsRead | None = None
+        self._steps = self._run()
+
+    def step(self) -> _Wanted | None:
+        """Do one step, or return what the driver must read for it."""
+        return next(self._steps, None)
+
+    def supply(self, read: PaymentsRead) -> None:
+        if read.wanted is self._wanted:
+            self._wanted, self._read = None, read
+
+    def _run(self) -> _Steps:
+        from bankd.core.ledger.reads.turnover_columns import TurnoverColumns  # a client's ledger may lack numpy
+
+        recorded = yield from self._find_balances()
+        yield None
+        ordered = yield from self._assign_lines()
+        splits = self.question.splits
+        self.is_too_large = bool(splits) and len(ordered) * (len(splits) + 1) > TURNOVER_CHANGES_MAX
+        if not self.is_too_large:
+            boundaries = (self._since, *splits, self._until)
+            self._columns = TurnoverColumns(boundaries, recorded, self._line_of, len(self._lines))
+            del recorded
+            yield from self._add_openings()
+            yield from self._add_rows()
+            yield from self._add_up_accounts()
+            self._shown = [line for line in ordered if line.accounts]
+            for line in self._shown:
+                self._totals.setdefault(line.currency, _Line(0, "", line.currency)).add(line.figures, line.accounts)
+        self.is_done = True
+
+    def _find_balances(self) -> Generator[_Wanted | None, None, Sequence[int]]:
+        if not self._since.time_ns:
+            return ()
+        while not isinstance(past := self._past.step(Moment(self._index, self._since.time_ns), self._index), Past):
+            yield past
+        return self._past.all_balances(past)
+
+    def _assign_lines(self) -> Generator[None, None, list[_Line]]:
+        """Fill `_line_of`. Return the lines in the order of their groups, and then of their currencies."""
+        groups, ids, currencies = self.question.groups, self._accounts.ids, self._accounts.settings.currencies
+        patterns, prefixes = Patterns(groups), selected_prefixes(self.question.prefix, self.question.within)
+        names, lines = [*[group.name for group in groups], ""], dict[tuple[int, int], _Line]()
+        for numbers in _cut(self._count, STEP_ACCOUNTS // (1 + len(patterns.lengths) // 8) or 1):
+            for number in numbers:
+                if not ids[number].startswith(prefixes):
+                    self._line_of.append(_NOT_SELECTED)
+                    continue
+                key = (patterns.group_of(ids[number]), currencies[number])
+                if key not in lines:
+                    lines[key] = _Line(len(self._lines), names[key[0]], key[1])
+                    self._lines.append(lines[key])
+                self._line_of.append(lines[key].number)
+            yield None
+        return [lines[key] for key in sorted(lines)]
+
+    def _add_openings(self) -> _Steps:
+        for numbers in _cut(self._count, STEP_ROWS):
+            amounts = self._accounts.initial_balances(numbers.start, numbers.stop)
+            times = self._accounts.created_times(numbers.start, numbers.stop)
+            sources, statuses = [OPENING_NUMBER] * len(numbers), bytes([Reason.OK]) * len(numbers)
+            self._columns.add(Payments(sources, numbers, amounts, statuses, range(len(numbers)), times))
+            yield None
+
+    def _add_rows(self) -> _Steps:
+        """Rows may leave the memory between two steps, so each step looks where the next one is."""
+        transfers, by_value_date, row = self._transfers, self.question.by_value_date, 0
+        while row < (end := transfers.first_row_behind(self._index)):
+            if row < transfers.first_row:
+                row = yield from self._add_filed_rows(row)
+            else:
+                if not (by_value_date and "value_date" in transfers.columns):
+                    row = max(row, transfers.first_row_at(self._since.time_ns))
+                    end = min(end, transfers.first_row_at(self._until.time_ns))
+                if row >= end:
+                    return
+                begin, row = row, min(row + STEP_ROWS, end)
+                self._columns.add(transfers.payments(begin, row, with_dates=by_value_date))
+            yield None
+
+    def _add_filed_rows(self, row: int) -> Generator[PaymentsWanted, None, int]:
+        self._wanted = PaymentsWanted(row, self._index, self._since, self._until, self.question.by_value_date)
+        while self._read is None:
+            yield self._wanted
+        read, self._read = self._read, None
+        if read.payments is not None:
+            self._columns.add(read.payments)
+        return read.next_row
+
+    def _add_up_accounts(self) -> _Steps:
+        """An account that was opened after the period is left out, unless value dates give it a part in the period."""
+        ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
+        for numbers in _cut(self._count, STEP_ACCOUNTS):
+            for number, figures in zip(numbers, self._columns.figures(slice(numbers.start, numbers.stop)), strict=True):
+                line = self._lines[self._line_of[number]]
+                is_listed = line.number != _NOT_SELECTED and (number < opened or any(figures))
+                self._is_listed.append(is_listed)
+                if is_listed:
+                    line.add(figures, 1)
+                    if self.question.groups and not line.name:
+                        self._unmatched.append(ids[number])
+            self._unmatched = sorted(self._unmatched)[:UNMATCHED_MAX]
+            yield None
+
+    def page(self, query: GetTurnover) -> TurnoverPage:
+        """Return the page that this query names. The tally must be done."""
+        if self.is_too_large:
+            return TurnoverPage(index=self._index, is_too_large=True)
+        lines, next_after = self._page_of_groups(query) if query.lists_groups else self._page_of_accounts(query)
+        totals = tuple([self._result(self._totals[currency]) for currency in sorted(self._totals)])
+        return TurnoverPage(tuple(lines), totals, tuple(self._unmatched), next_after, self._index)
+
+    def _page_of_groups(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
+        begin = int(query.after or 0)
+        end = begin + min(query.limit, PAGE_CHANGES_MAX // (len(query.splits) + 1))
+        lines = [self._result(line, self._columns.changes(line.number)) for line in self._shown[begin:end]]
+        return lines, str(end) if end < len(self._shown) else ""
+
+    def _page_of_accounts(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
+        def is_wanted(number: int) -> bool:
+            return bool(self._is_listed[number]) and query.group in (None, self._lines[self._line_of[number]].name)
+
+        accounts = self._accounts
+        listed = ListAccounts(query.after, query.limit, system=True, prefix=query.prefix, within=query.within)
+        numbers, next_after = accounts.find_page(listed, count=self._count, is_wanted=is_wanted)
+        found = zip(numbers, self._columns.figures(numbers), strict=True)
+        return [_result(accounts.ids[one], accounts.currency(one), figures, 1) for one, figures in found], next_after
+
+    def _result(self, line: _Line, changes: tuple[int, ...] = ()) -> TurnoverLine:
+        currency = self._accounts.currencies.by_number[line.currency]
+        return _result(line.name, currency, line.figures, line.accounts, changes)
+
+
+def _result(
+    name: str, currency: Currency, figures: tuple[int, int, int, int], accounts: int, changes: tuple[int, ...] = ()
+) -> TurnoverLine:
+    opening, debits, credits, count = figures
+    return TurnoverLine(name, currency, opening, debits, credits, count, opening - debits + credits, accounts, changes)
+
+
+def _cut(count: int, step: int) -> Iterable[range]:
+    return (range(first, min(first + step, count)) for first in range(0, count, step))
+
+
+@attrs.define(eq=False)
+class _Progress:
+    """What was decided when a query arrived. It holds on to its tally, which may be dropped before its next turn."""
+
+    question: GetTurnover
+    provisional: bool
+    closed: bool
+    tally: Tally | None = None
+
+
+@attrs.define(eq=False)
+class Turnovers:
+    """Answers `GetTurnover`."""
+
+    _accounts: Accounts
+    _transfers: Transfers
+    _past: PastBalances
+    _periods: Periods
+    _tallies: list[Tally] = attrs.field(init=False, factory=list)  # the one that was used last comes last
+
+    def step(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> bool | _Wanted:
+        """Do one step. Return whether `page` has nothing more to do, or what the driver must read for the next step."""
+        if query.at_index > applied_index:  # the node refuses it
+            return True
+        if self not in query.progress:  # a snapshot may have replaced the ledger that began it
+            query.progress.clear()
+            query.progress[self] = self._begin(query, applied_index, time_ns)
+        progress: _Progress = query.progress[self]
+        progress.tally = progress.tally or self._tally_for(progress.question)
+        if progress.tally is not None and progress.tally.is_done:
+            return query.lists_groups or self._accounts.prepare_page()
+        return (progress.tally or self._tallies[0]).step() or False
+
+    def page(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> TurnoverPage | _Wanted:
+        """Return the answer, or what is needed from history files. `applied_index` and `time_ns` are those of now."""
+        while (found := self.step(query, applied_index, time_ns)) is False:
+            pass
+        if found is not True:
+            return found
+        if (progress := query.progress.get(self)) is None:
+            return TurnoverPage(index=applied_index)
+        page: TurnoverPage = progress.tally.page(query)
+        return attrs.evolve(page, provisional=progress.provisional, closed=progress.closed)
+
+    def supply(self, read: PaymentsRead) -> None:
+        for tally in self._tallies:
+            tally.supply(read)
+
+    def _begin(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> _Progress:
+        closing = self._closing_of(query.until)
+        index = query.at_index or (applied_index if closing is None else closing.index)
+        question = attrs.evolve(query, at_index=index, group=None, after="", limit=0)
+        provisional = query.until is None or query.until.time_ns > time_ns
+        return _Progress(question, provisional, closed=closing is not None and closing.index <= index)
+
+    def _closing_of(self, until: Boundary | None) -> Closing | None:
+        """Return the first closing after which nothing can count before this boundary (K46)."""
+        if until is None or not until.date:
+            return None
+        closings, needed_ns = self._periods.closings, ended_everywhere_ns(until.date) - DAY_NS
+        place = bisect_left(closings, needed_ns, key=lambda closing: ended_everywhere_ns(closing.last_day))
+        return closings[place] if place < len(closings) and until.time_ns <= closings[place].time_ns else None
+
+    def _tally_for(self, question: GetTurnover) -> Tally | None:
+        """Find the tally, or begin it in place of the finished one that was unused for longest. None: all are busy."""
+        tally = next((tally for tally in self._tallies if tally.question == question), None)
+        if tally is not None:
+            self._tallies.remove(tally)
+        elif len(self._tallies) >= min(max(KEPT_ACCOUNTS_MAX // len(self._accounts.ids), 2), TALLIES_MAX):
+            unused = next((tally for tally in self._tallies if tally.is_done), None)
+            if unused is None:
+                return None
+            self._tallies.remove(unused)
+        self._tallies.append(tally or Tally(self._accounts, self._transfers, self._past, question))
+        return self._tallies[-1]

@@ -1,0 +1,105 @@
+"""Add payments to the figures of a turnover, thousands at a time, with numpy.
+
+The boundaries of a period cut time into *parts*: part 0 is all that comes before the period, and the last part all that
+comes after it. A payment is recorded in one part, and counts in the same one unless its value date says otherwise.
+
+Only plain numbers leave this module, and all of them are exact.
+"""
+
+from array import array
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+
+from bankd.core.days import day_number
+from bankd.core.ledger.filed import Payments
+from bankd.core.ledger.queries import Boundary
+from bankd.types import Reason
+
+CARRY_AFTER: Final = 2**30  # so many lower halves fit into 63 bits, with room to spare
+
+_LOW_BITS: Final = 32
+_LOW_MASK: Final = 2**_LOW_BITS - 1
+_Column = npt.NDArray[np.int64]
+
+
+class WideSums:
+    """A column of sums that may pass 64 bits. The lower and the upper halves of the amounts are added separately.
+
+    Most banks have no amount with an upper half, and the system gives no memory to a column that is never written.
+    """
+
+    def __init__(self, length: int) -> None:
+        self._low, self._high = np.zeros(length, np.int64), np.zeros(length, np.int64)
+        self._added = 0
+
+    def add(self, places: _Column, amounts: _Column, sign: int = 1) -> None:
+        """Add amounts of 0 or more to the sums at these places, or subtract them if `sign` is -1."""
+        np.add.at(self._low, places, sign * (amounts & _LOW_MASK))
+        if amounts.max(initial=0) > _LOW_MASK:
+            np.add.at(self._high, places, sign * (amounts >> _LOW_BITS))
+        self._added += len(amounts)
+        if self._added >= CARRY_AFTER:
+            self._high += self._low >> _LOW_BITS
+            self._low &= _LOW_MASK
+            self._added = 0
+
+    def values(self, places: slice | list[int]) -> list[int]:
+        halves = zip(self._high[places].tolist(), self._low[places].tolist(), strict=True)
+        return [(high << _LOW_BITS) + low for high, low in halves]
+
+
+class TurnoverColumns:
+    """The figures of all accounts, by number.
+
+    Args:
+      boundaries: where the period begins, where it is split, and where it ends.
+      recorded: what each account held at the beginning, by record time. Later accounts may be missing.
+      line_of: the line of each account. If the period is split, each of the `lines` gets its change in each part.
+    """
+
+    def __init__(
+        self, boundaries: Sequence[Boundary], recorded: Sequence[int], line_of: "array[int]", lines: int
+    ) -> None:
+        self._times = np.array([one.time_ns for one in boundaries], np.uint64)
+        self._days = np.array([day_number(one.date) for one in boundaries], np.int64)
+        self._parts = len(boundaries) - 1  # within the period
+        self._line_of = np.asarray(line_of)
+        self._recorded, self._counts = np.zeros(len(line_of), np.int64), np.zeros(len(line_of), np.int64)
+        self._recorded[: len(recorded)] = recorded
+        self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
+        self._changes = WideSums(lines * self._parts if self._parts > 1 else 0)
+
+    def add(self, payments: Payments) -> None:
+        sources, targets = np.asarray(payments.sources, np.int64), np.asarray(payments.targets, np.int64)
+        amounts = np.asarray(payments.amounts, np.int64)
+        has_moved = (np.frombuffer(payments.statuses, np.uint8) == int(Reason.OK)) & (amounts != 0)
+        run_rows = np.diff(payments.first_rows, append=len(amounts))
+        recorded = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right").repeat(run_rows)
+        counted = recorded.copy()
+        counted[np.asarray(payments.dated_rows, np.intp)] = self._days.searchsorted(payments.days, "right")
+
+        dated_back, dated_ahead = (counted == 0) & (recorded > 0), (counted > 0) & (recorded == 0)
+        for rows, sign in ((has_moved & dated_back, 1), (has_moved & dated_ahead, -1)):
+            self._corrections.add(sources[rows], amounts[rows], -sign)
+            self._corrections.add(targets[rows], amounts[rows], sign)
+
+        rows = has_moved & (counted > 0) & (counted <= self._parts)
+        amounts, parts = amounts[rows], counted[rows] - 1
+        for accounts, sums, sign in ((sources[rows], self._debits, -1), (targets[rows], self._credits, 1)):
+            sums.add(accounts, amounts)
+            np.add.at(self._counts, accounts, 1)
+            if self._parts > 1:
+                self._changes.add(self._line_of[accounts] * self._parts + parts, amounts, sign)
+
+    def figures(self, numbers: slice | list[int]) -> Iterator[tuple[int, int, int, int]]:
+        """Return the opening balance, the debits, the credits and their count, for each of these accounts."""
+        openings = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
+        others = (self._debits.values(numbers), self._credits.values(numbers), self._counts[numbers].tolist())
+        return zip([recorded + correction for recorded, correction in openings], *others, strict=True)
+
+    def changes(self, line: int) -> tuple[int, ...]:
+        """Return the credits less the debits of a line in each part, or nothing if the period is not split."""
+        return tuple(self._changes.values(slice(line * self._parts, (line + 1) * self._parts)))
