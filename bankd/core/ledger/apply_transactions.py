@@ -4,7 +4,7 @@ For each transaction, the first rule that applies decides:
 
 1. Its id is recorded: the first outcome again, or an id conflict if a field of any row differs. Nothing changes.
 2. The id of one of its legs is recorded: an id conflict. Nothing is recorded, so its own id stays free.
-3. A leg is refused (`rules`, `account_rules`): the legs before it are undone, and all rows are recorded as refused.
+3. A leg is refused (`rules`): the legs before it are undone, and all rows are recorded as refused.
 4. Otherwise all rows are recorded as having taken effect.
 
 Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
@@ -23,7 +23,6 @@ from typing import Any, Final, NamedTuple
 import attrs
 
 from bankd.core.columns import Values
-from bankd.core.ledger.account_rules import AccountRules
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
@@ -180,7 +179,7 @@ class _Applier:
             return rules.capture(row.source, row.target, leg.amount, leg.values, command.unforced)
         if leg.kind is _RELEASE:
             return rules.release(row.source, row.target, leg.amount, leg.values)
-        verdict = AccountRules(self._recorder, rules.undo_log).decide(leg)
+        verdict = rules.without_money(leg)
         row.source = self._accounts.numbers.get(leg.source, NO_ACCOUNT)  # the leg may have opened it
         return verdict
 

@@ -1,6 +1,6 @@
-"""The rules for money: whether a transfer, a hold, a capture or a release takes effect, and what it changes.
+"""The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K30 and K38 to K44 in docs/guarantees.md. `account_rules` has those of the other legs.
+They are K26 to K32 and K38 to K45 in docs/guarantees.md.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of
@@ -16,15 +16,29 @@ from collections.abc import Callable, Container
 from typing import Any, Final
 
 from bankd.core.columns import NO_VALUES, Values
-from bankd.core.ledger.commands import available, expiry_ns, is_due
+from bankd.core.days import ended_everywhere_ns
+from bankd.core.labels import labels_fit, update_labels
+from bankd.core.ledger.commands import Closing, Leg, available, expiry_ns, is_due
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.state.blocks import OpenHold
-from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, Bounds, make_bounds
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, currency_of_leg
+from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, make_bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
-from bankd.core.ledger.state.usages import Usages, allowance, counted, given_back
-from bankd.core.velocity import LimitUse, pack_use
-from bankd.types import BALANCE_MAX, HOLD_PARTS_MAX, NO_CEILING, NO_FLOOR, AccountId, AccountState, Reason, TxId
+from bankd.core.ledger.state.usages import Usages, allowance, counted, given_back, with_limits
+from bankd.core.velocity import LimitUse, pack_use, unpack_limits
+from bankd.types import (
+    BALANCE_MAX,
+    CURRENCIES_MAX,
+    HOLD_PARTS_MAX,
+    NO_CEILING,
+    NO_FLOOR,
+    AccountId,
+    AccountState,
+    LegKind,
+    Reason,
+    TxId,
+)
 
 # The reason, a figure, and the values that the row gets by the decision. The figure is what a leg that took effect has
 # moved, and for a refusal what was available, if its reason is in `state.transfers.WITH_AVAILABLE`. Otherwise it is 0.
@@ -47,6 +61,7 @@ class Rules:
 
     def __init__(self, recorder: Recorder, reversals: Reversals | None = None) -> None:
         self.undo_log: UndoLog = []
+        self._recorder = recorder
         self._accounts = recorder.accounts
         self._holds = recorder.holds
         self._time_ns = recorder.time_ns
@@ -62,7 +77,7 @@ class Rules:
             restore, arguments = self.undo_log.pop()
             restore(*arguments)
 
-    # The legs
+    # The legs that move or reserve money
 
     def transfer(
         self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId] = ()
@@ -261,3 +276,98 @@ class Rules:
         balances = self._accounts.balances
         balances[source] -= amount
         balances[target] += amount
+
+    # The legs that move and reserve no money
+
+    def without_money(self, leg: Leg) -> Verdict:
+        """Decide an `open`, `update`, `check`, `currency` or `close_period` (K27, K30 to K32, K45)."""
+        number, figure = self._accounts.numbers.get(leg.source), 0
+        if leg.kind is LegKind.CURRENCY:
+            reason = self._add_currency(leg.values)
+        elif leg.kind is LegKind.CLOSE_PERIOD:
+            reason = self._close_period(leg.values["last_day"])
+        elif leg.kind is LegKind.OPEN:
+            reason = self._open(leg.source, number, leg.values)
+        elif number is None:
+            reason = Reason.INVALID_ACCOUNT
+        elif leg.kind is LegKind.UPDATE:
+            reason = self._update(number, leg.values)
+        else:
+            assert leg.kind is LegKind.CHECK, f"{leg} is malformed"
+            reason, figure = self._check(number, leg.values)
+        return reason, figure, NO_VALUES
+
+    def _open(self, account: AccountId, number: int | None, values: Values) -> Reason:
+        accounts = self._accounts
+        currency = accounts.currencies.numbers.get(values.get("currency", ""))
+        if number is not None:
+            is_accepted = "exist_ok" in values and accounts.settings.currencies[number] == currency
+            return Reason.OK if is_accepted else Reason.ACCOUNT_EXISTS
+        if currency is None:
+            return Reason.UNKNOWN_CURRENCY
+        bounds, labels = _updated_bounds(DEFAULT_BOUNDS, values), values.get("account_labels", "")
+        accounts.open(account, 0, self._recorder.index, self._recorder.time_ns, currency, bounds, labels)
+        self.undo_log.append((accounts.undo_open, ()))
+        if "velocity" in values:
+            self._set_limits(accounts.numbers[account], values["velocity"])
+        return Reason.OK
+
+    def _update(self, number: int, values: Values) -> Reason:
+        accounts, settings = self._accounts, self._accounts.settings
+        old_bounds, old_labels = settings.bounds[number], settings.labels[number]
+        bounds = _updated_bounds(old_bounds, values)
+        is_in_use = accounts.balances[number] or accounts.held[number] or accounts.incoming[number]
+        if bounds.state is AccountState.CLOSED and is_in_use:
+            return Reason.ACCOUNT_NOT_EMPTY
+        labels = update_labels(old_labels, values["account_labels"]) if "account_labels" in values else old_labels
+        if not labels_fit(labels):
+            return Reason.TOO_MANY_LABELS
+        self.undo_log.append((accounts.update, (number, old_bounds, old_labels, settings.updated_indexes[number])))
+        accounts.update(number, bounds, labels, self._recorder.index)
+        if "velocity" in values:
+            self._set_limits(number, values["velocity"])
+        return Reason.OK
+
+    def _set_limits(self, number: int, packed: str) -> None:
+        accounts, recorder = self._accounts, self._recorder
+        old = accounts.usages.get(number, ())
+        self.undo_log.append((accounts.set_usages, (number, old)))
+        accounts.set_usages(number, with_limits(old, unpack_limits(packed), recorder.time_ns, recorder.holds.placed))
+
+    def _check(self, number: int, values: Values) -> tuple[Reason, int]:
+        accounts = self._accounts
+        balance = accounts.balances[number]
+        funds = available(balance, accounts.held[number], accounts.settings.bounds[number].floor)
+        for name, found in (("balance", balance), ("available", funds)):
+            if not values.get(f"{name}_min", found) <= found <= values.get(f"{name}_max", found):
+                return Reason.CHECK_FAILED, found
+        return Reason.OK, 0
+
+    def _add_currency(self, values: Values) -> Reason:
+        currencies = self._accounts.currencies
+        new = currency_of_leg(values)
+        if (existing := currencies.find(new.code)) is not None:
+            return Reason.OK if existing == new else Reason.CURRENCY_EXISTS
+        if new.is_default and currencies.by_number[DEFAULT_NUMBER].code:
+            return Reason.CURRENCY_EXISTS
+        if not new.is_default and len(currencies.by_number) >= CURRENCIES_MAX:
+            return Reason.TOO_MANY_CURRENCIES
+        currencies.add(new)
+        self.undo_log.append((currencies.undo_add, (new,)))
+        return Reason.OK
+
+    def _close_period(self, last_day: str) -> Reason:
+        recorder, periods = self._recorder, self._recorder.periods
+        if last_day <= periods.last_day:
+            return Reason.OK
+        if recorder.time_ns < ended_everywhere_ns(last_day):
+            return Reason.PERIOD_NOT_OVER
+        self.undo_log.append((periods.replace, (periods.closings,)))
+        periods.replace((*periods.closings, Closing(last_day, recorder.index, recorder.time_ns)))
+        return Reason.OK
+
+
+def _updated_bounds(old: Bounds, values: Values) -> Bounds:
+    return make_bounds(
+        values.get("floor", old.floor), values.get("ceiling", old.ceiling), values.get("state", old.state)
+    )

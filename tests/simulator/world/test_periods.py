@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd.core.ledger import account_rules
+from bankd.core.ledger import rules as ledger_rules
 from bankd.core.ledger.state.periods import Periods
 from bankd.simulator.reference import rules
 from bankd.simulator.world.draw.periods import FIRST_SEED, has_periods
@@ -51,7 +51,7 @@ def test_a_period_is_closed_only_after_an_upgrade_and_then_refuses_value_dates()
 def test_a_statement_that_changes_is_noticed_also_if_the_judges_bank_shares_the_mistake(monkeypatch, order):
     if order == "time":
         text = ALONE.format("2023-11-14", "")
-        monkeypatch.setattr(account_rules, "ended_everywhere_ns", lambda day: 0)
+        monkeypatch.setattr(ledger_rules, "ended_everywhere_ns", lambda day: 0)
         monkeypatch.setattr(rules, "day_over_ns", lambda day: 0)
     else:
         text = ALONE.format("2023-11-13", "value_date=2023-11-13")
