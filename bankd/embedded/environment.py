@@ -34,6 +34,7 @@ from bankd.node.tasks.run import Listeners
 from bankd.process.descriptors import FILES_WANTED
 from bankd.process.memory import Memory, read_memory
 from bankd.process.service_manager import ServiceManager
+from bankd.shell import shell_command
 from bankd.snapshot.start import Opened
 from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.lock import OsLock
@@ -97,9 +98,10 @@ class FolderDisk(OsDisk):
     """The real disk, whose lock and files no forked child keeps. Its refusal says how to share a bank."""
 
     def take_lock(self, directory: Path) -> OsLock:
+        serve = shell_command("bankd serve", directory)
         advice = (
             " (to share the bank, open it with shared=True in every process; "
-            f"or serve it with `bankd serve {directory}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
+            f"or serve it with `{serve}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
         )
         with forks.guard:
             return forks.close_in_children(OsLock(directory, advice))

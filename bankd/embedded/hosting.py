@@ -9,7 +9,6 @@ and no other process competes with the server for the folder's lock. The kernel 
 
 import os
 import pwd
-import shlex
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -18,6 +17,7 @@ from bankd.embedded import forks
 from bankd.embedded.environment import FolderDisk
 from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
 from bankd.os_files import lock_file
+from bankd.shell import shell_word
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import LOCK, META, SERVER
 from bankd.storage.files.identity import Identity
@@ -124,7 +124,7 @@ def pid_in(path: Path) -> str:
 
 def keep_running(folder: Path) -> str:
     """Return the advice for a bank that may be slow to start."""
-    return f"if the bank takes long to start, keep it running with `bankd serve {shlex.quote(str(folder))} --shared`"
+    return f"if the bank takes long to start, keep it running with `bankd serve {shell_word(folder)} --shared`"
 
 
 def without_socket(folder: Path, lock_name: str) -> DataDirLocked:

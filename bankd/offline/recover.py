@@ -214,7 +214,7 @@ def require_lost_node(config: Config, leader: NodeStatus, begun: Identity | None
     if begun is None and not member.voter and config.node.role == "voter":
         raise NotRecovered(
             f'{name} is a learner (set node.role = "learner" and run this command again; or, to make it a voter, run '
-            f"bankctl cluster remove-node {name} first)"
+            f"{shell_command('bankctl cluster remove-node', name)} first)"
         )
 
 

@@ -18,6 +18,7 @@ from bankd.core.versions import (
 )
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
+from bankd.shell import shell_command
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
 from bankd.wire.by_name import to_message, to_value
 from bankd.wire.frames import HELLO_BYTES_MAX, Frame, FrameKind, encode_frame
@@ -259,7 +260,7 @@ def _check_start(ours: Hello, theirs: Hello, known: Start) -> Refusal | None:
         return _refused(
             NODE_ID_REUSED,
             f"node {name!r} has another data directory than it had ({ids}): "
-            f"put that one back or, if it is lost, run: bankctl cluster replace-node {name}",
+            f"put that one back or, if it is lost, run: {shell_command('bankctl cluster replace-node', name)}",
             {INDEX_KEY: str(ours.configuration_index)},
         )
     if theirs.copied or not theirs.boots or _is_later(theirs, known):

@@ -2,13 +2,16 @@
 
 import re
 import shlex
+from pathlib import Path
 
 import pytest
 
+from bankctl.command_table import COMMANDS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
+ROOT = Path(__file__).parents[2]
 # The commands of each case, of which the last one fails. X stands for the name.
 MISTAKES = (
     "account create -- X; account create -- X",
@@ -32,3 +35,13 @@ def test_a_suggested_command_names_the_same_account_or_id(server, lines, name):
     suggested = shlex.split(re.search(r"see: bankctl ([^;]*)(;.*)?\)$", failed.err)[1])
     shown = ask(suggested)
     assert (suggested[-1], shown.exit, name in shown.out) == (name, Exit.OK, True)
+
+
+def test_no_message_puts_a_value_into_a_command_unquoted():
+    commands = [f"bankctl {command.typed}" for command in COMMANDS]
+    commands += [r"bankd (serve|check|verify|restore|recover)", r"chmod \d+", "mv"]
+    unquoted = re.compile(rf"\b({'|'.join(commands)}) \{{(?!shell_word\()")
+    files = [*(ROOT / "bankctl").rglob("*.py"), *(ROOT / "bankd").rglob("*.py")]
+    found = {str(file.relative_to(ROOT)) for file in files if unquoted.search(file.read_text())}
+    # That one names the node's own id, which the configuration limits to letters, digits and ._-
+    assert found <= {"bankd/node/peers/data_loss.py"}
