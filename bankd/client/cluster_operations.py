@@ -15,7 +15,7 @@ from typing import Final, Protocol, TypeVar
 import attrs
 
 from bankd.client.core import calls, cluster_calls
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
 from bankd.status import (
@@ -309,7 +309,7 @@ async def _take_step(
                 return report
 
 
-async def _run(client: Client, call: Call[T], endpoint: str | None, timeout_s: float | None) -> T:
+async def _run(client: Client, call: ClientCall[T], endpoint: str | None, timeout_s: float | None) -> T:
     limit_s = client._options.limit_s(timeout_s)
     if endpoint is None:
         return await client._driver.run(call, limit_s)

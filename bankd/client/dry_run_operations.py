@@ -12,7 +12,7 @@ from bankd.client.core.arguments import whole
 from bankd.client.core.call_errors import in_row
 from bankd.client.core.openings import AccountRequest as AccountRequest  # stored pickles find it here
 from bankd.client.core.openings import openings
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client, countdown, mode_of, run
 from bankd.client.result_parts import warn_of_truth
 from bankd.client.results import Account, Transfer, TransferRequest
@@ -87,7 +87,7 @@ class DryRunOperations(Client, Protocol):
         return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
 
 
-def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write, Call[Any]]]:
+def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write, ClientCall[Any]]]:
     """Yield the real calls for these writes. Raises TypeError and InvalidArgument."""
     first = 0
     for kind, group in groupby(requests, type):

@@ -10,7 +10,7 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds, text, whole
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import Driver
 from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
@@ -241,7 +241,7 @@ def _begin_watch(
 
 def history_call(
     account: TextLike | None, limit: IntLike, page_token: str, conditions: Conditions
-) -> Call[TransfersPage]:
+) -> ClientCall[TransfersPage]:
     """Return the call for one page of a history."""
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
         raise TypeError(f"list_transfers has no argument {min(unknown)!r}")

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import read_mode
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import Driver, T
 from bankd.client.options import ClientOptions
 from bankd.types import ReadMode
@@ -50,5 +50,5 @@ def wall_ns(client: Client) -> int:
     return client._options.clock_ns()
 
 
-async def run(client: Client, call: Call[T], timeout_s: float | None) -> T:
+async def run(client: Client, call: ClientCall[T], timeout_s: float | None) -> T:
     return await client._driver.run(call, client._options.limit_s(timeout_s))

@@ -12,7 +12,7 @@ from typing import ClassVar, Final, Generic, Self, TypeVar
 import attrs
 
 from bankd.client.core.batches import BatchRow
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.transactions import GATHERED_LEGS_MAX
 from bankd.client.core.transfers import needed_features
 from bankd.core.ledger.commands import SubmitTransfers, concatenate
@@ -40,8 +40,8 @@ class SharedRequest(Generic[T]):
     def validate(self) -> None:
         return None
 
-    def call(self) -> Call[list[T]]:
-        return Call(self.method, self.body, self.split, write=True, features=self.features)
+    def call(self) -> ClientCall[list[T]]:
+        return ClientCall(self.method, self.body, self.split, write=True, features=self.features)
 
     def failed(self, error: BankError) -> list[T]:
         raise error
@@ -60,7 +60,7 @@ class TransferRow(BatchRow[bytes | Refusal]):
         body, split = encode_submit_transfers(*batch.columns), partial(_split_transfers, batch)
         return SharedRequest(cls.method, body, split, needed_features(batch))
 
-    def lone_call(self) -> Call[list[bytes | Refusal]]:
+    def lone_call(self) -> ClientCall[list[bytes | Refusal]]:
         return self.batch([self]).call()
 
 
@@ -86,5 +86,5 @@ class TransactionRow(BatchRow[bytes]):
     def fitting(cls, rows: Sequence[Self]) -> int:
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([row.legs for row in rows])])
 
-    def lone_call(self) -> Call[list[bytes]]:
+    def lone_call(self) -> ClientCall[list[bytes]]:
         return self.batch([self]).call()

@@ -24,7 +24,7 @@ import attrs
 import trio
 
 from bankd.client.core.batches import AnyRow
-from bankd.client.core.pending import Call, Pending
+from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.core.transfers import needed_features
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.core.columns import needed_version
@@ -68,7 +68,7 @@ class BankGateway:
                 return nothing
             case Read(query=query):
                 body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
-                read = Call(method, body, bytes, features=RPCS[method].needed_features(query))
+                read = ClientCall(method, body, bytes, features=RPCS[method].needed_features(query))
                 return self._forward(read, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
                 row = TransferRow(
@@ -122,7 +122,7 @@ class BankGateway:
         self._client.submit_row(row, timeout_s)
         return self._wait(row, row.take, answer)
 
-    def _forward(self, call: Call[bytes], timeout_s: float, answer: Answer) -> Forget:
+    def _forward(self, call: ClientCall[bytes], timeout_s: float, answer: Answer) -> Forget:
         pending = self._client.submit(call, timeout_s)
         return self._wait(pending, pending.take, answer)
 
@@ -158,9 +158,9 @@ class _Waiter:
         self._answer(answer)
 
 
-def _write(method: Method, body: bytes, key: str, of_columns: Feature = NO_FEATURES) -> Call[bytes]:
+def _write(method: Method, body: bytes, key: str, of_columns: Feature = NO_FEATURES) -> ClientCall[bytes]:
     """Return the call for a write that travels alone."""
-    return Call(method, body, bytes, idempotency_key=key, write=True, features=RPCS[method].feature | of_columns)
+    return ClientCall(method, body, bytes, idempotency_key=key, write=True, features=RPCS[method].feature | of_columns)
 
 
 def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:

@@ -15,7 +15,7 @@ import trio
 
 from bankd.client.aio import BankClient, ClusterAdmin
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.options import ONE_TRY, ClientOptions
@@ -83,7 +83,7 @@ class SteppingDriver:
     async def sleep(self, seconds: float) -> None:
         await self._in_world(partial(trio.sleep, seconds))
 
-    async def run(self, call: Call[T], timeout_s: float) -> T:
+    async def run(self, call: ClientCall[T], timeout_s: float) -> T:
         return await self._call(lambda driver: driver.run(call, timeout_s), is_write=call.write)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:

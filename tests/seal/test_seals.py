@@ -12,7 +12,7 @@ import pytest
 from bankd.auth.roles import PERMISSION_DENIED
 from bankd.cli import main
 from bankd.client import SyncBankClient, legs
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import run_blocking
 from bankd.core.columns import STORED
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
@@ -69,7 +69,7 @@ def published_changes(books):
     with books.nodes() as [server], SyncBankClient(server.address) as bank:
         while page.more:
             request = ledger_pb2.ListChangesRequest(after=page.position, kinds=list(LegKind))
-            call = Call(Method.LIST_CHANGES, request.SerializeToString(), page.FromString)
+            call = ClientCall(Method.LIST_CHANGES, request.SerializeToString(), page.FromString)
             page = run_blocking(bank._driver.run(call, 30))
             changes += page.changes
     return changes

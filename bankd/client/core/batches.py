@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self, TypeVar
 
 import attrs
 
-from bankd.client.core.pending import Call, Pending
+from bankd.client.core.pending import ClientCall, Pending
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, InvalidArgument, Refusal
 from bankd.wire.methods import Method
@@ -37,7 +37,7 @@ class Batch(Protocol[T]):
     def validate(self) -> Refusal | None:
         """Return why it cannot be sent, or None."""
 
-    def call(self) -> Call[list[T]]:
+    def call(self) -> ClientCall[list[T]]:
         """Return the call for this batch. Its result is a list, usually with one result for each write."""
 
     def failed(self, error: BankError) -> list[T]:
@@ -61,7 +61,7 @@ class BatchRow(Pending[T]):
         """Return how many of these rows, from the first on, fit into one request."""
         return len(rows)
 
-    def lone_call(self) -> Call[list[T]] | None:
+    def lone_call(self) -> ClientCall[list[T]] | None:
         """Return a call for only this row, if it is certainly valid. Otherwise it must go through `batch`."""
         raise NotImplementedError
 
@@ -87,7 +87,7 @@ def result_of(row: BatchRow[T]) -> T:
 class Sender(Protocol):
     """The methods of a driver that `send_batches` needs."""
 
-    def submit(self, call: Call[T], timeout_s: float) -> Pending[T]: ...
+    def submit(self, call: ClientCall[T], timeout_s: float) -> Pending[T]: ...
 
     def flush(self) -> None:
         """Send what can be sent."""

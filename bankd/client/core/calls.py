@@ -14,7 +14,7 @@ import attrs
 
 from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
-from bankd.client.core.pending import Call, T
+from bankd.client.core.pending import ClientCall, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
 from bankd.client.hold_results import Hold, HoldsPage
@@ -64,7 +64,7 @@ _NOW: Final = Moment()
 _new_balance: Final = fast_maker(Balance)
 
 
-def create_account(account: TextLike, initial_balance: IntLike, request_id: TextLike) -> Call[Account]:
+def create_account(account: TextLike, initial_balance: IntLike, request_id: TextLike) -> ClientCall[Account]:
     account, request_id = text("account", account), text("request_id", request_id)
     initial_balance = money("initial_balance", initial_balance)
     command = CreateAccount(AccountId(account), initial_balance, TxId(request_id))
@@ -78,7 +78,7 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
         return Account(account, balance, initial_balance, created.index, created_ns, created.index, created.repeated)
 
     body = codec.encode_create_account(account, initial_balance, request_id)
-    return Call(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
+    return ClientCall(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
 
 
 def read_call(
@@ -86,14 +86,14 @@ def read_call(
     mode: ReadMode,
     decode: Callable[[bytes], T],
     encode: Callable[[Any, ReadMode], bytes] = codec.encode_read,
-) -> Call[T]:
+) -> ClientCall[T]:
     """Build a read as its row in the call table says. Raises InvalidArgument if a node would refuse it."""
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
-    return Call(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+    return ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
 
 
-def get_account(account: TextLike, mode: ReadMode) -> Call[Account]:
+def get_account(account: TextLike, mode: ReadMode) -> ClientCall[Account]:
     def decode(body: bytes) -> Account:
         found, index, _age_ms = codec.decode_answer(queries.AccountFound, body)
         if not found.record.account:
@@ -103,14 +103,18 @@ def get_account(account: TextLike, mode: ReadMode) -> Call[Account]:
     return read_call(queries.GetAccount(AccountId(text("account", account))), mode, decode)
 
 
-def get_balance(account: TextLike, mode: ReadMode) -> Call[Balance]:
+def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
     if type(account) is str and 0 < len(account) <= SHORT_BYTES_MAX and account.isascii() and account.isprintable():
         if mode is LINEARIZABLE:  # nearly always
-            return Call(Method.GET_BALANCE, encode_latest_balance(account), partial(_decode_balance, account, mode))
+            return ClientCall(
+                Method.GET_BALANCE, encode_latest_balance(account), partial(_decode_balance, account, mode)
+            )
     else:
         account = text("account", account)
         _raise_if(validate_account_id(account, system_allowed=True))
-    return Call(Method.GET_BALANCE, codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode))
+    return ClientCall(
+        Method.GET_BALANCE, codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode)
+    )
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
@@ -133,7 +137,7 @@ def list_accounts(
     labels: object = None,
     *,
     balances_only: bool = False,
-) -> Call[AccountsPage]:
+) -> ClientCall[AccountsPage]:
     """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
     query = queries.ListAccounts(
         text("after", after),
@@ -160,7 +164,7 @@ def list_accounts(
     return read_call(query, mode, decode)
 
 
-def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> Call[Sums]:
+def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> ClientCall[Sums]:
     is_past = at != _NOW
 
     def decode(body: bytes) -> Sums:
@@ -173,19 +177,19 @@ def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: 
     return read_call(query, mode, decode)
 
 
-def get_turnover(query: queries.GetTurnover, mode: ReadMode) -> Call[queries.TurnoverPage]:
+def get_turnover(query: queries.GetTurnover, mode: ReadMode) -> ClientCall[queries.TurnoverPage]:
     _raise_if(check_together(query))
     return read_call(query, mode, lambda body: codec.decode_answer(queries.TurnoverPage, body)[0])
 
 
-def list_currencies(mode: ReadMode) -> Call[tuple[Currency, ...]]:
+def list_currencies(mode: ReadMode) -> ClientCall[tuple[Currency, ...]]:
     def decode(body: bytes) -> tuple[Currency, ...]:
         return codec.decode_answer(queries.CurrenciesFound, body)[0].currencies
 
     return read_call(queries.ListCurrencies(), mode, decode)
 
 
-def list_closed_periods(mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
+def list_closed_periods(mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
     def decode(body: bytes) -> tuple[ClosedPeriod, ...]:
         closings = codec.decode_answer(queries.ClosingsFound, body)[0].closings
         if not all(is_day(one.last_day) for one in closings):
@@ -195,19 +199,19 @@ def list_closed_periods(mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
     return read_call(queries.ListClosedPeriods(), mode, decode)
 
 
-def closed_periods_if_known(account: str, mode: ReadMode) -> Call[tuple[ClosedPeriod, ...]]:
+def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
     """Return the same call for any node. One that is too old has no closed periods, and is asked for the account."""
     asked = list_closed_periods(mode)
     older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
 
-    def for_node(features: int) -> Call[tuple[ClosedPeriod, ...]]:
+    def for_node(features: int) -> ClientCall[tuple[ClosedPeriod, ...]]:
         call = asked if features & Feature.TRANSACTIONS else older
         return call._replace(features=Feature.HISTORY, for_node=for_node)
 
     return for_node(Feature.TRANSACTIONS)
 
 
-def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> Call[TransfersPage]:
+def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
     """Build the call. `conditions` holds the caller's unchecked values, but for times, dates and kinds."""
     query = attrs.evolve(
         conditions,
@@ -238,7 +242,7 @@ def list_changes(
     wait_s: float,
     mode: ReadMode,
     kinds: Iterable[str] = (),
-) -> Call[ChangesPage]:
+) -> ClientCall[ChangesPage]:
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
@@ -253,12 +257,12 @@ def list_changes(
     return read_call(query, mode, decode, encode)._replace(traced=not wait_s)
 
 
-def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> Call[Transfer]:
+def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transfer]:
     query = queries.GetTransfer(TxId(text("tx_id", tx_id)))
     return read_call(query, mode, lambda body: transfer_of(codec.decode_get_transfer_status(body, query.tx_id)[0]))
 
 
-def get_transaction(tx_id: TextLike, mode: ReadMode) -> Call[Transaction]:
+def get_transaction(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transaction]:
     def decode(body: bytes) -> Transaction:
         rows = codec.decode_answer(queries.TransactionFound, body)[0].rows
         legs = rows[0].optional.get("legs", 0) if rows else 0
@@ -269,7 +273,7 @@ def get_transaction(tx_id: TextLike, mode: ReadMode) -> Call[Transaction]:
     return read_call(queries.GetTransaction(TxId(text("tx_id", tx_id))), mode, decode)
 
 
-def get_hold(hold_id: TextLike, mode: ReadMode) -> Call[Hold]:
+def get_hold(hold_id: TextLike, mode: ReadMode) -> ClientCall[Hold]:
     def decode(body: bytes) -> Hold:
         found, index, _age_ms = codec.decode_answer(queries.HoldFound, body)
         return hold_of(found.record, index, found.rows)
@@ -277,7 +281,7 @@ def get_hold(hold_id: TextLike, mode: ReadMode) -> Call[Hold]:
     return read_call(queries.GetHold(_hold_id(hold_id)), mode, decode)
 
 
-def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: ReadMode) -> Call[HoldsPage]:
+def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: ReadMode) -> ClientCall[HoldsPage]:
     def decode(body: bytes) -> HoldsPage:
         page, index, age_ms = codec.decode_answer(queries.HoldsPage, body)
         return HoldsPage(tuple([hold_of(record, index) for record in page.records]), page.next_after, index, age_ms)

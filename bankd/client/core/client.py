@@ -44,7 +44,7 @@ from bankd.client.core.call_errors import (
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.core.connector import Action, Connector, KnownCluster
-from bankd.client.core.pending import AnyPending, Call, Pending, Request
+from bankd.client.core.pending import AnyPending, ClientCall, Pending, Request
 from bankd.client.options import ClientOptions
 from bankd.client.retry import Backoff
 from bankd.errors import BankError, Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
@@ -125,7 +125,7 @@ class ClientCore:
 
     # Calls
 
-    def submit(self, call: Call[T], deadline: float, now: float) -> Pending[T]:
+    def submit(self, call: ClientCall[T], deadline: float, now: float) -> Pending[T]:
         """Start a call that has a request of its own."""
         pending: Pending[T] = Pending(call.idempotency_key, deadline)
         try:
@@ -139,7 +139,7 @@ class ClientCore:
         """Start a transfer or a transaction that may share a request with others. The caller has set `row.deadline`."""
         self._start(row, row, now)
 
-    def idle_connection(self, call: Call[T]) -> Connection | None:
+    def idle_connection(self, call: ClientCall[T]) -> Connection | None:
         """Return the connection on which the driver may send this call itself, or None if the core must handle it.
 
         That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
@@ -163,7 +163,9 @@ class ClientCore:
         self._last_call_id = call_id = self._last_call_id + 1  # a signal handler may make calls, too
         return call_id
 
-    def sent(self, connection: Connection, call: Call[T], call_id: int, deadline: float, now: float) -> Pending[T]:
+    def sent(
+        self, connection: Connection, call: ClientCall[T], call_id: int, deadline: float, now: float
+    ) -> Pending[T]:
         """Take over a call that the driver itself sent at the time `now`. From here on it is like any other."""
         pending: Pending[T] = Pending(call.idempotency_key, deadline, admitted=True)
         self.wake_at = min(self.wake_at, deadline, now + PING_AFTER_S)

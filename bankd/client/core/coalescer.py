@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Final, cast
 
 from bankd.client.core.batches import AnyRow, Batch
-from bankd.client.core.pending import Call, Request
+from bankd.client.core.pending import ClientCall, Request
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX
 from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
@@ -69,7 +69,7 @@ class Coalescer:
                 request.refusal = refused.refusal  # it waits, so callers whose time ends meanwhile must be left out
         return requests
 
-    def _request(self, call: Call[list[Any]], rows: Sequence[AnyRow]) -> Request:
+    def _request(self, call: ClientCall[list[Any]], rows: Sequence[AnyRow]) -> Request:
         self._under_way += 1
         deadline = max([row.deadline for row in rows])
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
@@ -111,7 +111,7 @@ def _batch_of(rows: Sequence[AnyRow]) -> Batch[Any]:
     return rows[0].batch(rows)
 
 
-def _without_finished(rows: Sequence[AnyRow]) -> tuple[Sequence[AnyRow], Call[list[Any]]]:
+def _without_finished(rows: Sequence[AnyRow]) -> tuple[Sequence[AnyRow], ClientCall[list[Any]]]:
     """Return the rows whose callers still wait, and a call for only these."""
     rows = [row for row in rows if not row.done]
     return rows, _batch_of(rows).call()

@@ -21,7 +21,7 @@ There is no I/O and no clock here: bytes and times are arguments. The core decid
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
-from bankd.client.core.pending import Call, Request
+from bankd.client.core.pending import ClientCall, Request
 from bankd.errors import HandshakeRefused
 from bankd.tls.names import check_owner
 from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
@@ -41,7 +41,7 @@ DEADLINE_MS_MAX: Final = 2**32 - 1
 assert PING_AFTER_S * 2 < SILENCE_S_MAX, "a lost ping's answer must have time to come"
 
 
-def encode_call(call: Call[Any], call_id: int, left_s: float) -> bytes:
+def encode_call(call: ClientCall[Any], call_id: int, left_s: float) -> bytes:
     """Return the frame of a call whose caller waits for another `left_s` seconds."""
     deadline_ms = int(min(max(left_s * 1000, 1), DEADLINE_MS_MAX))
     return encode_frame(FrameKind.REQUEST, call.method, call_id, call.body, deadline_ms=deadline_ms)

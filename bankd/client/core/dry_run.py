@@ -10,7 +10,7 @@ from functools import partial, reduce
 from operator import or_
 from typing import Any, NamedTuple
 
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.refusals import id_conflict
 from bankd.core.ledger.commands import RequestConflict, SubmitTransactions
 from bankd.core.ledger.excerpt import Names, Write, weight
@@ -25,7 +25,7 @@ class Step(NamedTuple):
     """One real call with at most LEGS_MAX legs or transfers, and its command."""
 
     command: Write
-    call: Call[list[Any]]
+    call: ClientCall[list[Any]]
 
 
 class DryRunRequests:
@@ -40,14 +40,14 @@ class DryRunRequests:
         self._at_index = at_index
         self._carried: dict[str, bytes] = {}
 
-    def calls(self) -> Iterator[Call[LogIndex]]:
+    def calls(self) -> Iterator[ClientCall[LogIndex]]:
         for steps, keep in zip(self._parts, _keys_to_keep(self._parts), strict=True):
             named = _keys(steps) & self._carried.keys() if self._carried else ()
             carried = {key: self._carried.pop(key) for key in named}
             calls = [(step.call.method, step.call.body) for step in steps]
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
             features = reduce(or_, [step.call.features for step in steps], RPCS[Method.DRY_RUN].feature)
-            yield Call(Method.DRY_RUN, body, partial(self._take, steps), features=features)
+            yield ClientCall(Method.DRY_RUN, body, partial(self._take, steps), features=features)
 
     def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:
         """Take over an answer, and return its index. Raises ProtocolError, and then nothing has changed."""

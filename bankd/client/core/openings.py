@@ -13,7 +13,7 @@ from bankd.client.core import calls
 from bankd.client.core.argument_types import takes_id, takes_int, takes_text
 from bankd.client.core.batches import Pace
 from bankd.client.core.call_errors import in_row
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.options import IN_FLIGHT_MAX
 from bankd.client.results import Account
 from bankd.core.ledger.commands import CreateAccount
@@ -37,14 +37,14 @@ class Opening:
     """A valid request to open an account, as a batch of one row."""
 
     command: CreateAccount
-    _lone: Call[Account]
+    _lone: ClientCall[Account]
 
     def validate(self) -> None:
         return None
 
-    def call(self) -> Call[list[Account | BankError]]:
+    def call(self) -> ClientCall[list[Account | BankError]]:
         lone = self._lone
-        return Call(lone.method, lone.body, self._decode, lone.idempotency_key, write=True)
+        return ClientCall(lone.method, lone.body, self._decode, lone.idempotency_key, write=True)
 
     def failed(self, error: BankError) -> list[Account | BankError]:
         return [error]

@@ -26,7 +26,7 @@ class Settable(Protocol):
     def set(self) -> None: ...
 
 
-class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is cheap
+class ClientCall(NamedTuple, Generic[T]):  # every call makes one, and a tuple is cheap
     """One call, ready to be sent.
 
     Attributes:
@@ -47,7 +47,7 @@ class Call(NamedTuple, Generic[T]):  # every call makes one, and a tuple is chea
     resend: bool = True
     features: Feature = NO_FEATURES
     traced: bool = True
-    for_node: "Callable[[int], Call[T]] | None" = None
+    for_node: "Callable[[int], ClientCall[T]] | None" = None
 
 
 @attrs.define(eq=False)
@@ -82,10 +82,12 @@ AnyPending = Pending[Any]  # the core passes results on and never looks into the
 class Request(RetryState):
     """The content of one frame, and its tries. `deadline` is when the last of its callers gives up."""
 
-    call: Call[Any]
+    call: ClientCall[Any]
     pendings: Sequence[AnyPending]
     deadline: float
-    rebuild: Callable[[], tuple[Sequence[AnyPending], Call[Any]]] | None = None  # leaves out callers that are done
+    rebuild: Callable[[], tuple[Sequence[AnyPending], ClientCall[Any]]] | None = (
+        None  # leaves out callers that are done
+    )
     passed_over: tuple[str, ...] = ()  # addresses of nodes that lack `call.features`
 
     @property

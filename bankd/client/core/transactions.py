@@ -14,7 +14,7 @@ from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import notes, packed_labels, text, whole
 from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.records import fields_of, refused_write
 from bankd.client.core.refusals import id_conflict
 from bankd.client.result_parts import open_class
@@ -59,7 +59,7 @@ class TransactionRow(BatchRow[Transaction]):
     def fitting(cls, rows: Sequence[Self]) -> int:
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([len(row.transaction.legs) for row in rows])])
 
-    def lone_call(self) -> Call[list[Transaction]]:
+    def lone_call(self) -> ClientCall[list[Transaction]]:
         return self.batch([self]).call()
 
 
@@ -73,9 +73,9 @@ class TransactionBatch:
     def validate(self) -> None:
         return None
 
-    def call(self) -> Call[list[Transaction]]:
+    def call(self) -> ClientCall[list[Transaction]]:
         rpc = RPCS[Method.SUBMIT_TRANSACTIONS]
-        return Call(rpc.method, self.body, self.decode, write=True, features=rpc.feature)
+        return ClientCall(rpc.method, self.body, self.decode, write=True, features=rpc.feature)
 
     def decode(self, body: bytes) -> list[Transaction]:
         return self.read(decode_transactions_done(body, len(self.transactions)))

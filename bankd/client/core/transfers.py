@@ -12,7 +12,7 @@ from bankd.client.core.argument_types import IntLike
 from bankd.client.core.arguments import whole
 from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import Call, T
+from bankd.client.core.pending import ClientCall, T
 from bankd.client.core.records import refused_write
 from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.results import Transfer, new_transfer
@@ -51,7 +51,7 @@ class TransferRow(BatchRow[Transfer]):
     def batch(cls, rows: Sequence[Self]) -> "TransferBatch":
         return TransferBatch(columns_of(*zip(*map(_FIELDS, rows), strict=True)))
 
-    def lone_call(self) -> Call[list[Transfer]] | None:
+    def lone_call(self) -> ClientCall[list[Transfer]] | None:
         """Return the call of an ordinary transfer that travels alone, or None if it is invalid or unusual.
 
         A batch of one row has the same bytes and the same result, but takes more time (wire/frequent_calls.py).
@@ -71,7 +71,7 @@ class TransferRow(BatchRow[Transfer]):
             and ids.isprintable()
         ):
             body = encode_lone_transfer(tx_id, source, target, amount)
-            return Call(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True)
+            return ClientCall(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True)
         return None
 
 
@@ -84,14 +84,14 @@ class TransferBatch:
     def validate(self) -> Refusal | None:
         return validate_transfers(self.command)
 
-    def call(self) -> Call[list[Transfer]]:
+    def call(self) -> ClientCall[list[Transfer]]:
         return self.call_with(self.read)
 
-    def call_with(self, read: Callable[[TransfersDone], T]) -> Call[T]:
+    def call_with(self, read: Callable[[TransfersDone], T]) -> ClientCall[T]:
         """Return the call whose result `read` makes of the answer."""
         rows, features = len(self.command), needed_features(self.command)
         body, decode = encode_submit_transfers(*self.command.columns), partial(_decode, read, rows)
-        return Call(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
+        return ClientCall(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
         """Return each row's result. All are made as successes of this log entry, and the exceptions are corrected."""

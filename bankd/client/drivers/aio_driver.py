@@ -30,7 +30,7 @@ from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import Connection
 from bankd.client.core.connector import OpenConnection
 from bankd.client.core.ids import IdSource
-from bankd.client.core.pending import AnyPending, Call, Pending
+from bankd.client.core.pending import AnyPending, ClientCall, Pending
 from bankd.client.drivers.environment import SYSTEM, Environment, connect_tcp, connect_to_first
 from bankd.client.drivers.loop_adapters import Event, Loop, Transport, running_loop
 from bankd.client.drivers.name_lookup import NameLookup, look_up
@@ -197,7 +197,7 @@ class AioDriver:
     async def sleep(self, seconds: float) -> None:
         await self._running().sleep(seconds)
 
-    async def run(self, call: Call[T], timeout_s: float) -> T:
+    async def run(self, call: ClientCall[T], timeout_s: float) -> T:
         """Make one call and wait for its result."""
         pending = self.submit(call, timeout_s)
         if not call.write:
@@ -225,7 +225,7 @@ class AioDriver:
                 tasks.start_soon(run, number)
         return [results[number] for number in range(len(functions))]
 
-    def submit(self, call: Call[T], timeout_s: float) -> Pending[T]:
+    def submit(self, call: ClientCall[T], timeout_s: float) -> Pending[T]:
         """Start a call. `flush` sends it."""
         now = self.now()
         return self._core.submit(call, now + timeout_s, now)

@@ -9,7 +9,7 @@ from types import GenericAlias
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, get_args
 
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.options import ONE_TRY
 from bankd.client.retry import RetryPolicy
 
@@ -37,7 +37,7 @@ class Driver(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    async def run(self, call: Call[T], timeout_s: float) -> T: ...
+    async def run(self, call: ClientCall[T], timeout_s: float) -> T: ...
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         """Make one transfer or transaction. A failure is in the result, except for InvalidArgument, which is raised."""

@@ -21,7 +21,7 @@ from bankd.client.core.call_errors import describe, outcome_unknown
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
 from bankd.client.core.connector import KnownCluster, OpenConnection
-from bankd.client.core.pending import Call, Pending
+from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
@@ -42,7 +42,7 @@ class _LoneCall:
     """A call that was sent without the core. It ends with the `body` of its answer, or as `pending` in the core."""
 
     connection: Connection
-    call: Call[Any]
+    call: ClientCall[Any]
     call_id: int
     deadline: float
     sent_at: float
@@ -84,7 +84,7 @@ class Sockets:
 
     # Calls
 
-    async def run(self, call: Call[T], deadline: float) -> T:
+    async def run(self, call: ClientCall[T], deadline: float) -> T:
         """Make one call, and wait for its result.
 
         Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
@@ -138,7 +138,7 @@ class Sockets:
         if lone is not None:
             lone.pending = self.core.sent(lone.connection, lone.call, lone.call_id, lone.deadline, lone.sent_at)
 
-    def submit(self, call: Call[T], timeout_s: float) -> Pending[T]:
+    def submit(self, call: ClientCall[T], timeout_s: float) -> Pending[T]:
         """Start a call. `flush` sends it."""
         self._take_in()
         now = real_monotonic()

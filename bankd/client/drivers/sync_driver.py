@@ -18,7 +18,7 @@ import attrs
 
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, send_batches
 from bankd.client.core.ids import IdSource
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import run_blocking
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.pool import Pool, Turn
@@ -84,7 +84,7 @@ class SyncDriver:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
 
-    async def run(self, call: Call[T], timeout_s: float) -> T:
+    async def run(self, call: ClientCall[T], timeout_s: float) -> T:
         pool, turn = self._ours(), Turn()
         give_up_at = real_monotonic() + timeout_s
         try:

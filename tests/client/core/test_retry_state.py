@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.client.core.call_errors import closed_error, deadline_error, final_error
-from bankd.client.core.pending import Call, Request
+from bankd.client.core.pending import ClientCall, Request
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Code, OutcomeUnknown, Refusal
@@ -21,7 +21,7 @@ STEPS = {
 
 
 def of_client(method):
-    return Request(Call(method, b"", bytes, write=method in WRITES), (), 1.0)
+    return Request(ClientCall(method, b"", bytes, write=method in WRITES), (), 1.0)
 
 
 def of_node(method):

@@ -9,7 +9,7 @@ import pytest
 
 from bankd.auth.roles import Rights, Role
 from bankd.client.core import dry_run as requests
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.core.labels import pack_labels
 from bankd.core.ledger import partial_ledger
 from bankd.core.ledger.commands import (
@@ -123,7 +123,7 @@ def step_of(command):
         body = client_codec.encode_submit_transfers(*command.columns)
     else:
         body = transactions_request(command.transactions).SerializeToString()
-    return requests.Step(command, Call(METHODS[type(command)], body, lambda answer: [answer]))
+    return requests.Step(command, ClientCall(METHODS[type(command)], body, lambda answer: [answer]))
 
 
 def answer(ledger, body, meanwhile=lambda: None, clock_ns=None, caller=""):

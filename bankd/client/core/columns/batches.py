@@ -8,7 +8,7 @@ import attrs
 from bankd.client.core.argument_types import IntLike
 from bankd.client.core.batches import Pace
 from bankd.client.core.columns.dated import DatedBatch, dated_batches
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, judge_batch
 from bankd.core.columns import OPTIONAL
 from bankd.core.ledger import validation
@@ -30,7 +30,7 @@ class ColumnBatch:
     def validate(self) -> None:
         return None
 
-    def call(self) -> Call[list[Answer]]:
+    def call(self) -> ClientCall[list[Answer]]:
         return self.transfers.call_with(lambda done: [done])
 
     def failed(self, error: BankError) -> list[Answer]:

@@ -11,7 +11,7 @@ import attrs
 
 from bankd.client import legs
 from bankd.client.core.call_errors import in_row
-from bankd.client.core.pending import Call
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.transactions import TransactionBatch, TransactionRow, gather, transaction_row
 from bankd.client.core.transfers import TransferBatch
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransactionDone, TransfersDone
@@ -30,9 +30,9 @@ class DatedBatch:
     def validate(self) -> None:
         return None
 
-    def call(self) -> Call[list[TransfersDone | BankError]]:
+    def call(self) -> ClientCall[list[TransfersDone | BankError]]:
         sent = self._sent.call()
-        return Call(sent.method, sent.body, self._decode, write=True, features=sent.features)
+        return ClientCall(sent.method, sent.body, self._decode, write=True, features=sent.features)
 
     def failed(self, error: BankError) -> list[TransfersDone | BankError]:
         return [error]
