@@ -102,6 +102,7 @@ MAY_IMPORT = {
     | {"auth", "client", "config", "node", "process", "simulator.world", "snapshot", "storage", "wire"},
     "demo": VALUES | {"commandline", "config", "client", "temporary"},
     "temporal": VALUES | {"client", "core.ledger.validation", "wire.refusal_codec"},
+    "web": VALUES | {"books", "client", "embedded", "http.hosts", "money", "money_text"},
     "local": frozenset({"demo"}),
     "provision": VALUES | {"auth", "commandline", "config", "file_errors", "temporary", "tls", "wire"},
     "offline": VALUES

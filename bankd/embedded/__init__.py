@@ -91,7 +91,7 @@ def open_bank(
         means that it was not shared with this process within `timeout_s`.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
-    if _is_url(where, listen, settings):
+    if is_url(where, listen, settings):
         return SyncBankClient.from_url(os.fspath(where), **options)
     return SyncEmbeddedBank(_node_for(where, listen, settings, shared, options), **options).__enter__()
 
@@ -111,7 +111,7 @@ def open_bank_async(
     from bankd.client.aio import BankClient  # A blocking program loads neither anyio nor asyncio.
     from bankd.embedded.aio import EmbeddedBank
 
-    if _is_url(where, listen, settings):
+    if is_url(where, listen, settings):
         return BankClient.from_url(os.fspath(where), **options)
     return EmbeddedBank(_node_for(where, listen, settings, shared, options), **options)
 
@@ -170,7 +170,8 @@ def _folder_of(where: FilePath) -> Path | None:
     return None if name == MEMORY else Path(name).expanduser().absolute()
 
 
-def _is_url(where: FilePath, listen: str | None, settings: Mapping[str, object] | None) -> bool:
+def is_url(where: FilePath, listen: str | None = None, settings: Mapping[str, object] | None = None) -> bool:
+    """Return whether `where` names a server. Raises ValueError if it does, and `listen` or `settings` is given."""
     if not _URL.match(os.fspath(where)):
         return False
     if listen or settings:

@@ -14,13 +14,14 @@ from tests.temporal.processes import needs_temporal
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]
-TOOLS = ("duckdb", "hypothesis", "pandas", "pytest", "pytest-trio", "pytest-xdist", "xlsxwriter")
+TOOLS = ("duckdb", "httpx", "hypothesis", "pandas", "pytest", "pytest-trio", "pytest-xdist", "xlsxwriter")
 # The arguments for pytest.
 TRIALS = {
     "otel": ("tests/tracing", *(f"tests/{part}/test_tracing.py" for part in ("in_process", "gateway", "processes"))),
     "parquet": ("tests/export", *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb"))),
     "temporal": ("tests/temporal/test_workflows.py", "-k", "not test_example"),
     "tls": ("tests/provision/test_certificates.py",),
+    "web": ("tests/web/test_guards.py",),
     "xlsx": ("tests/bankctl/commands/test_batch_workbooks.py",),
 }
 

@@ -1,0 +1,51 @@
+"""Put the application together."""
+
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
+from typing import Any
+
+from fastapi import FastAPI
+
+from bankd import __version__
+from bankd.address import host_name
+from bankd.client.options import FilePath
+from bankd.web.clients import Anonymous, Clients
+from bankd.web.guard import Guard
+
+
+def create_app(
+    bank: FilePath, *, anonymous: Anonymous = None, allowed_hosts: Collection[str] = (), **options: Any
+) -> FastAPI:
+    """Return the web server of a bank as an ASGI application, which can be mounted below any path.
+
+    It opens the bank at its first request, and closes it when its lifespan ends. A mounted application gets no
+    lifespan: there the bank closes with the process, or with `await app.state.clients.aclose()`.
+
+    Args:
+      bank: a URL such as "bank://h1:7401/main", a folder, which is shared as with `shared=True`, or ":memory:".
+      anonymous: what everyone may do if the bank answers without a token, as a folder does: "read", or also "write".
+        By default such a bank is refused: a folder here, and a URL at each request.
+      allowed_hosts: the names under which the application is reached, beside IP addresses and localhost. "*" allows
+        every name.
+      options: the arguments of `BankClient`, such as `ca` and `timeout_s`, but no token and no certificate.
+
+    Raises:
+      ValueError: an argument is invalid, or a folder is given without `anonymous`.
+      NodeError: the folder belongs to another user, or holds something else than a bank of one node.
+    """
+    if isinstance(allowed_hosts, str):
+        raise ValueError(f"allowed_hosts must be a list of names, such as [{allowed_hosts!r}]")
+    names = [name if name == "*" else host_name(name) for name in allowed_hosts]
+    clients = Clients(bank, anonymous, options)
+
+    @asynccontextmanager
+    async def lifespan(_: FastAPI) -> AsyncIterator[None]:
+        try:
+            yield
+        finally:
+            await clients.aclose()
+
+    app = FastAPI(title="bank-cluster", version=__version__, lifespan=lifespan, openapi_url=None)
+    app.state.clients = clients
+    app.add_middleware(Guard, allowed_hosts=names)
+    return app

@@ -1,0 +1,214 @@
+"""Lend each request a client that carries its caller's token.
+
+The nodes decide what a token may do, so callers with different tokens never share a client. Nothing is opened before
+the first request, because a mounted application gets no lifespan.
+
+Anyone can make up tokens. So only TRIES_AT_ONCE new ones are tried at a time, and a token gets a place among the
+clients only after a node has accepted it.
+
+A bank that answers without a token would give everything to everyone who reaches this server, and it may accept any
+token, too. So before a token is first used for more than `anonymous` allows, a node must refuse a call without one.
+"""
+
+import os
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any, Final, Literal
+
+import anyio
+import anyio.to_thread
+import attrs
+from anyio.lowlevel import RunVar
+from starlette.requests import Request
+
+from bankd.client.aio import BankClient
+from bankd.client.options import TIMEOUT_S, FilePath, parse_url
+from bankd.embedded import MEMORY, is_url, make_node, make_shared_node
+from bankd.errors import Code, NodeError, NotAllowed, Overloaded, Refusal, Unavailable
+
+Anonymous = Literal["read", "write"] | None
+
+CLIENTS_MAX: Final = 128  # for each worker; a node accepts 1,024 connections of clients
+TRIES_AT_ONCE: Final = 4  # each takes some milliseconds of the event loop for TLS
+WAITING_MAX: Final = 256  # requests whose token has no client yet
+
+_TOKEN: Final = re.compile(r"[!-~]{1,512}")  # ten times as long as those of `bankd token add`
+
+TOKEN_NEEDED: Final = Refusal(
+    Code.UNAUTHENTICATED, "UNAUTHENTICATED", "a valid token is needed (send the header Authorization: Bearer TOKEN)"
+)
+BANK_UNPROTECTED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "BANK_UNPROTECTED",
+    "this bank answers without a token, so it is not served here (set auth.required on its nodes; or start "
+    '`bankd web` with --allow-remote-anonymous, or pass anonymous="read" to create_app)',
+)
+WRITES_NOT_ALLOWED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "WRITES_NOT_ALLOWED",
+    "this bank answers without a token, so it is served only for reading (start `bankd web` with --allow-writes, or "
+    'pass anonymous="write" to create_app)',
+)
+_NO_ROOM: Final = Refusal(
+    Code.RESOURCE_EXHAUSTED,
+    "OVERLOADED",
+    f"the web server has no room for another token for now (it serves {CLIENTS_MAX} at once); nothing was written",
+    retryable=True,
+    retry_after_ms=1000,
+)
+
+
+@attrs.define(eq=False)
+class _Caller:
+    client: BankClient
+    users: int = 0  # requests that have the client now
+    is_checked: bool = False  # The bank was seen to need a token, and it has accepted this one.
+
+
+@attrs.define
+class _Pool:
+    """The clients of one event loop."""
+
+    callers: dict[str, _Caller] = attrs.field(factory=dict)  # by token, the longest unused first
+    without_token: _Caller | None = None
+    opening: anyio.Lock = attrs.field(factory=anyio.Lock)
+    tries: anyio.Semaphore = attrs.field(factory=lambda: anyio.Semaphore(TRIES_AT_ONCE))
+    waiting: int = 0
+
+
+class Clients:
+    """The clients of one bank. The arguments are those of `create_app`, and so are the errors."""
+
+    def __init__(self, where: FilePath, anonymous: Anonymous, options: dict[str, Any]) -> None:
+        if anonymous not in (None, "read", "write"):
+            raise ValueError(f'anonymous must be None, "read" or "write", not {anonymous!r}')
+        self._anonymous = anonymous
+        self._node = None
+        if is_url(where):
+            options = parse_url(os.fspath(where), **options)
+        if given := [name for name in ("certificate", "key", "token") if options.get(name)]:
+            raise ValueError(f"the web server takes no {given[0]}: it would lend its rights to everyone (leave it out)")
+        if not is_url(where):
+            if anonymous is None:
+                raise ValueError('a bank in a folder or in memory has no tokens (pass anonymous="read" or "write")')
+            if options.get("ca"):
+                raise ValueError("ca is for a server, and this bank is a folder (leave it out, or give a URL)")
+            share = partial(make_shared_node, timeout_s=options.get("timeout_s", TIMEOUT_S))
+            self._node = make_node(where) if where == MEMORY else share(where, cluster=options.get("cluster"))
+            options = {**options, "endpoints": self._node.address, "local_node": self._node}
+        self._new_client = partial(BankClient, **options)
+        self._new_client()  # checks the options
+        # A client belongs to one event loop, and the test client of Starlette may run each request in a new one.
+        self._pools = RunVar[_Pool]("pool")
+
+    @asynccontextmanager
+    async def use(self, token: str, *, writes: bool = False) -> AsyncIterator[BankClient]:
+        """Lend the client of a token, or of no token for "". A folder has no tokens, so there it is ignored.
+
+        Raises:
+          NotAllowed: the token is missing or invalid, or the bank needs none and `anonymous` does not allow this use.
+          Overloaded: there is no room for another token.
+          BankError: no node answers.
+        """
+        pool = self._pool()
+        if not token or self._node is not None:
+            token, caller = "", pool.without_token or await self._open(pool)
+        else:
+            caller = pool.callers.get(token) or await self._connect(pool, token)
+            pool.callers[token] = pool.callers.pop(token)
+        caller.users += 1
+        try:
+            if not (caller.is_checked or self._anonymous == "write" or (self._anonymous == "read" and not writes)):
+                if not await self.needs_token():
+                    raise NotAllowed(WRITES_NOT_ALLOWED if self._anonymous else BANK_UNPROTECTED)
+                if not token:
+                    raise NotAllowed(TOKEN_NEEDED)
+                caller.is_checked = True
+            yield caller.client
+        except NotAllowed as error:
+            if error.code is Code.UNAUTHENTICATED:
+                caller.is_checked = False
+            raise
+        finally:
+            caller.users -= 1
+
+    async def needs_token(self) -> bool:
+        """Ask a node whether it refuses a call without a token. Raises BankError if no node answers."""
+        pool = self._pool()
+        try:
+            await (pool.without_token or await self._open(pool)).client.cluster.node_status()
+        except NotAllowed as error:
+            if error.code is Code.UNAUTHENTICATED:
+                return True
+            raise
+        return False
+
+    async def aclose(self) -> None:
+        """Close the clients, and release the folder. The next request opens them again."""
+        pool = self._pool()
+        self._pools.set(_Pool())
+        for caller in [*pool.callers.values(), *filter(None, [pool.without_token])]:
+            await caller.client.aclose()
+        if self._node is not None:
+            with anyio.CancelScope(shield=True):
+                await anyio.to_thread.run_sync(self._node.close)
+
+    def _pool(self) -> _Pool:
+        if (pool := self._pools.get(None)) is None:
+            self._pools.set(pool := _Pool())
+        return pool
+
+    async def _open(self, pool: _Pool) -> _Caller:
+        """Open the folder if there is one, and the client without a token."""
+        async with pool.opening:
+            if pool.without_token is None:
+                if self._node is not None:
+                    try:
+                        await anyio.to_thread.run_sync(self._node.open)
+                    except NodeError as error:
+                        raise Unavailable(Refusal(Code.UNAVAILABLE, error.reason, str(error), True)) from error
+                client = self._new_client()
+                await client.open()
+                pool.without_token = _Caller(client)
+            return pool.without_token
+
+    async def _connect(self, pool: _Pool, token: str) -> _Caller:
+        """Return a caller for a new token, and make room for it."""
+        if not _TOKEN.fullmatch(token):
+            raise NotAllowed(TOKEN_NEEDED)
+        if pool.waiting >= WAITING_MAX:
+            raise Overloaded(_NO_ROOM)
+        pool.waiting += 1
+        try:
+            async with pool.tries:
+                return pool.callers.get(token) or await self._try(pool, token)
+        finally:
+            pool.waiting -= 1
+
+    async def _try(self, pool: _Pool, token: str) -> _Caller:
+        try:
+            client = self._new_client(token=token)
+        except ValueError as error:  # The token would travel to another machine in plain text.
+            raise NotAllowed(Refusal(Code.UNAUTHENTICATED, "TOKEN_NEEDS_TLS", str(error))) from None
+        await client.open()
+        try:
+            await client.cluster.node_status()  # Every role may make this call.
+            while token not in pool.callers and len(pool.callers) >= CLIENTS_MAX:
+                unused = next((other for other, caller in pool.callers.items() if not caller.users), None)
+                if unused is None:
+                    raise Overloaded(_NO_ROOM)
+                await pool.callers.pop(unused).client.aclose()
+            if token not in pool.callers:
+                return pool.callers.setdefault(token, _Caller(client))
+        except BaseException:
+            await client.aclose()
+            raise
+        await client.aclose()  # Another request with this token was faster.
+        return pool.callers.get(token) or await self._try(pool, token)
+
+
+def clients_of(request: Request) -> Clients:
+    clients: Clients = request.app.state.clients
+    return clients

@@ -1,0 +1,79 @@
+"""Check the `Host` and the size of every request, and add the security headers to every answer.
+
+bankd/http/hosts.py explains why `Host` matters. No answer has a CORS header, so a browser lets no other site read it.
+"""
+
+from collections.abc import Collection
+from functools import lru_cache
+from typing import Final
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from bankd.errors import BankError, Code, Refusal
+from bankd.http.hosts import AllowedHosts
+from bankd.web.problems import invalid, problem
+
+BODY_BYTES_MAX: Final = 1 << 20  # A payment of 1,000 legs with the longest ids takes less than half of this.
+
+_POLICY: Final = (
+    b"default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    b"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+# An answer keeps a header of its own. With "no-referrer", a browser would send forms with `Origin: null`.
+_HEADERS: Final = {
+    b"content-security-policy": _POLICY,
+    b"x-content-type-options": b"nosniff",
+    b"referrer-policy": b"same-origin",
+    b"cache-control": b"no-store",
+}
+_HOST_NOT_ALLOWED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "HOST_NOT_ALLOWED",
+    "the bank is not served under this host name (use an IP address; or start `bankd web` with --allow-host NAME, or "
+    "add the name to allowed_hosts of create_app)",
+)
+
+
+class _TooLarge(Exception):
+    pass
+
+
+class Guard:
+    """An ASGI middleware. IP addresses and localhost are always allowed, and "*" allows every name."""
+
+    def __init__(self, app: ASGIApp, allowed_hosts: Collection[str]) -> None:
+        self._app = app
+        self._allows_all = "*" in allowed_hosts
+        self._is_allowed = lru_cache(maxsize=64)(AllowedHosts(allowed_hosts, "localhost").has)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            return await self._app(scope, receive, send)
+        received = 0
+
+        async def receive_within_limit() -> Message:
+            nonlocal received
+            message = await receive()
+            received += len(message.get("body", b""))
+            if received > BODY_BYTES_MAX:
+                raise _TooLarge
+            return message
+
+        async def send_with_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                own, missing = message.get("headers", ()), _HEADERS.copy()
+                for name, _ in own:
+                    missing.pop(name, None)
+                message["headers"] = [*own, *missing.items()]
+            await send(message)
+
+        try:
+            for name, value in scope["headers"]:
+                if name == b"host" and not (self._allows_all or self._is_allowed(value.decode("latin-1"))):
+                    return await problem(BankError(_HOST_NOT_ALLOWED))(scope, receive, send_with_headers)
+                if name == b"content-length" and value.isdigit() and int(value[:20]) > BODY_BYTES_MAX:
+                    raise _TooLarge
+            await self._app(scope, receive_within_limit, send_with_headers)
+        except _TooLarge:
+            error = invalid("BODY_TOO_LARGE", f"the body has more than {BODY_BYTES_MAX:,} bytes, which is the limit")
+            await problem(error, 413)(scope, receive, send_with_headers)

@@ -1,0 +1,51 @@
+"""Real nodes for the tests of the web server."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
+from bankd.client import SyncBankClient
+from bankd.demo.local_cluster import LocalCluster
+from tests.tls.certificates import Certificates, node
+
+CALLERS = {
+    "admin": 'role = "admin"',
+    "reader": 'role = "reader"',
+    "acme": 'role = "teller"\nprefixes = ["acme:"]\nread_prefixes = ["acme:"]\nid_prefixes = ["acme-"]',
+}
+TOKENS = {name: make_token(bytes([number]) * TOKEN_BYTES) for number, name in enumerate(CALLERS)}
+
+
+@contextmanager
+def running_node(folder, settings=None, query="", token=""):
+    with LocalCluster(folder, nodes=1, name="main", settings=settings) as cluster:
+        [process] = cluster.nodes.values()
+        process.start()
+        cluster.wait_answers(process)
+        url = f"bank://{process.address}?timeout=30s{query}"
+        with SyncBankClient.from_url(url, token=token) as bank:
+            bank.list_currencies()
+        yield url
+
+
+@pytest.fixture(scope="session")
+def open_url(tmp_path_factory):
+    """A node that answers without a token, and accepts any token."""
+    with running_node(tmp_path_factory.mktemp("open")) as url:
+        yield url
+
+
+@pytest.fixture(scope="session")
+def secured_url(tmp_path_factory):
+    """A node that needs one of TOKENS."""
+    folder = tmp_path_factory.mktemp("secured")
+    callers = [f'[{name}]\n{rights}\ntoken = "{hash_token(TOKENS[name])}"\n' for name, rights in CALLERS.items()]
+    (folder / "tokens.toml").write_text("".join(callers))
+    files = Certificates(folder).issue(node("n1"))
+    settings = {
+        "auth": f'tokens = "{folder / "tokens.toml"}"',
+        "tls": f'ca = "{files.ca}"\ncertificate = "{files.certificate}"\nkey = "{files.key}"',
+    }
+    with running_node(folder, settings, f"&ca={files.ca}", TOKENS["admin"]) as url:
+        yield url

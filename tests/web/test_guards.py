@@ -1,0 +1,99 @@
+"""Who gets a client, and which requests never reach a route."""
+
+import pytest
+from fastapi import Request
+from fastapi.testclient import TestClient
+
+from bankd.errors import BankError
+from bankd.web import clients, create_app
+from bankd.web.clients import Clients
+from bankd.web.guard import BODY_BYTES_MAX
+from tests.web.conftest import TOKENS
+
+
+async def reason_of(lender, token="", writes=False):
+    try:
+        async with lender.use(token, writes=writes) as bank:
+            await bank.list_accounts()
+    except BankError as error:
+        return error.reason
+    return "OK"
+
+
+@pytest.mark.parametrize("token", ["", "made-up"])
+@pytest.mark.parametrize(
+    ("anonymous", "reasons"),
+    [(None, ["BANK_UNPROTECTED"] * 2), ("read", ["OK", "WRITES_NOT_ALLOWED"]), ("write", ["OK", "OK"])],
+)
+async def test_a_bank_without_tokens_is_served_only_as_far_as_allowed(open_url, anonymous, reasons, token):
+    lender = Clients(open_url, anonymous, {})
+    assert [await reason_of(lender, token, writes) for writes in (False, True)] == reasons
+    await lender.aclose()
+
+
+@pytest.mark.parametrize("anonymous", [None, "read", "write"])
+async def test_a_bank_with_tokens_decides_by_itself(secured_url, anonymous):
+    lender = Clients(secured_url, anonymous, {})
+    for token in ("", "made-up", "a b", "x" * 9000):
+        assert await reason_of(lender, token, writes=True) == "UNAUTHENTICATED"
+    for token in TOKENS.values():
+        assert await reason_of(lender, token, writes=True) == "OK"
+    await lender.aclose()
+
+
+async def test_a_new_token_takes_the_place_of_an_unused_one_only(secured_url, monkeypatch):
+    monkeypatch.setattr(clients, "CLIENTS_MAX", 1)
+    lender = Clients(secured_url, None, {})
+    async with lender.use(TOKENS["admin"]) as first:
+        assert await reason_of(lender, TOKENS["reader"]) == "OVERLOADED"
+    assert await reason_of(lender, "made-up") == "UNAUTHENTICATED"
+    await first.list_accounts()
+    assert await reason_of(lender, TOKENS["reader"]) == "OK"
+    with pytest.raises(BankError, match="closed"):
+        await first.list_accounts()
+    await lender.aclose()
+
+
+@pytest.mark.parametrize(
+    ("bank", "arguments", "message"),
+    [
+        (":memory:", {}, "pass anonymous="),
+        (":memory:", {"anonymous": True}, "anonymous must be"),
+        (":memory:", {"anonymous": "read", "allowed_hosts": "bank.example"}, "must be a list"),
+        ("bank://127.0.0.1:1", {"token": "t"}, "takes no token"),
+        ("bank://127.0.0.1:1?ca=a&certificate=b&key=c", {}, "takes no certificate"),
+    ],
+)
+def test_wrong_arguments_are_refused_at_once(bank, arguments, message):
+    with pytest.raises(ValueError, match=message):
+        create_app(bank, **arguments)
+
+
+@pytest.fixture
+def http():
+    app = create_app(":memory:", anonymous="read", allowed_hosts=["Bank.example"])
+
+    @app.post("/length")
+    async def length(request: Request):
+        return len(await request.body())
+
+    with TestClient(app, "http://localhost") as http:
+        yield http
+
+
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [("localhost:7480", 200), ("[::1]", 200), ("bank.example.:8", 200), ("other.example", 403), ("a b", 403)],
+)
+def test_host_must_be_an_allowed_name(http, host, status):
+    answer = http.post("/length", headers={"host": host, "origin": "http://other.example"})
+    assert answer.status_code == status
+    assert answer.headers["content-security-policy"].startswith("default-src 'none'")
+    assert "access-control-allow-origin" not in answer.headers
+
+
+@pytest.mark.parametrize("send", [bytes, lambda size: iter([bytes(size)])], ids=["with a length", "chunked"])
+def test_a_body_is_limited(http, send):
+    assert http.post("/length", content=send(BODY_BYTES_MAX)).json() == BODY_BYTES_MAX
+    answer = http.post("/length", content=send(BODY_BYTES_MAX + 1))
+    assert (answer.status_code, answer.json()["reason"]) == (413, "BODY_TOO_LARGE")
