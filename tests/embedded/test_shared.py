@@ -82,10 +82,12 @@ def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
     with share(folder) as bank:
         with monkeypatch.context() as patch:
             fail_syncs(patch)
-            with pytest.raises(OutcomeUnknown, match="Input/output error"):
+            # The sync of a spare segment can end the node before the call is sent.
+            with pytest.raises((OutcomeUnknown, Unavailable), match="Input/output error") as raised:
                 bank.transfer("ann", "bob", 1, tx_id="again")
         monkeypatch.setattr(shared, "FAILURE_KEPT_S", 0.0)
-        wait_until(lambda: bank.try_transfer("ann", "bob", 1, tx_id="again").error is None)
+        wait_until(lambda: bank.try_transfer("bob", "ann", 5).index)
+        assert not bank.transfer("ann", "bob", 1, tx_id="again").repeated or raised.type is OutcomeUnknown
         assert balances(bank) == {"ann": 99, "bob": 1}
 
 
