@@ -432,7 +432,15 @@ def _opened(done: Transaction) -> Account:
         raise done.error
     limits = leg.settings.get("velocity", ())
     return Account(
-        *(leg.source, 0, 0, done.index, done.time_ns, done.index, done.repeated, leg.currency, leg.exponent),
+        leg.source,
+        balance=0,
+        initial_balance=0,
+        created_index=done.index,
+        created_ns=done.time_ns,
+        index=done.index,
+        repeated=done.repeated,
+        currency=leg.currency,
+        exponent=leg.exponent,
         floor=leg.settings.get("floor", 0),
         ceiling=leg.settings.get("ceiling", NO_CEILING),
         state=leg.settings.get("state", AccountState.OPEN),

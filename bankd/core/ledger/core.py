@@ -8,7 +8,7 @@ contains, and nothing is raised.
 |---|---|
 | `commands`, `queries` | what goes in and comes out, as plain values |
 | `validation`, `leg_validation` | check requests without any state |
-| `rules`, `account_rules`, `reversals` | decide one leg |
+| `rules`, `reversals` | decide one leg |
 | `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
 | `apply_expiries` | ends the holds that are due |
 | `openings` | decides requests to open an account |
