@@ -1,5 +1,7 @@
 """What the clients of a drawn run do all the time: move money between a few accounts, and look."""
 
+from functools import partial
+
 import trio
 
 from bankd.simulator.history.records import Opened
@@ -13,6 +15,7 @@ PAUSE_MS_MAX = 150
 AT_ONCE_PPM = 150_000
 AT_ONCE_MAX = 6
 TIMEOUTS_S = (0.3, 1.0, 4.0)
+UNEQUAL_TIMEOUTS_S = (0.02, 0.1, 4.0)  # The short ones end while a refused request waits for its next try.
 TRIES_MAX = 5
 IDS_KEPT = 8
 
@@ -48,17 +51,21 @@ class Workload:
         await self._stream.pick(calls)()
 
     async def _call_at_once(self):
-        """Several, which share the client's connection and its batches."""
+        """Several, which share the client's connection and its batches.
+
+        Often all are single transfers. They then share one request, and some time out before the others.
+        """
+        call = self._stream.pick((self._call, partial(self._move, UNEQUAL_TIMEOUTS_S)))
         async with trio.open_nursery() as nursery:
             for _ in range(self._stream.between(2, AT_ONCE_MAX)):
-                nursery.start_soon(self._call)
+                nursery.start_soon(call)
 
-    async def _move(self):
+    async def _move(self, timeouts_s=TIMEOUTS_S):
         tx_id, row = self._client.bank.make_tx_id(), self._row()
         self._ids.append((tx_id, row))
         del self._ids[:-IDS_KEPT]
         for _ in range(TRIES_MAX):
-            if await self._client.move(*row, tx_id=tx_id, timeout_s=self._timeout_s()) is not None:
+            if await self._client.move(*row, tx_id=tx_id, timeout_s=self._stream.pick(timeouts_s)) is not None:
                 return
 
     async def _repeat(self):
