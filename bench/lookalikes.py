@@ -24,7 +24,7 @@ from bench.table import markdown, number, with_spread
 
 HISTORY: Final = History(10_000_000, days=365, references=True, amount_max=50_000)
 ROWS: Final = 10_000
-ROUNDS: Final = 9
+ROUNDS: Final = 7
 PROGRAM: Final = "from bankctl import __main__; from bankctl.batch.guard import checks; {}; exit(__main__.main())"
 WITH_CHECK: Final = PROGRAM.format("pass")
 WITHOUT_CHECK: Final = PROGRAM.format("checks.check = lambda *_: checks.Verdict()")

@@ -5,7 +5,7 @@ rows have, the newest payments first. With each page that does not finish it, an
 busy account soon gives way to the quiet ones that it pays. If the file has many accounts on both sides, the history of
 the whole bank comes first, for as long as the questions about these accounts would take.
 
-To list a payment takes about half as long as to send one. So the search lists two payments for every five rows of the
+To list a payment takes about half as long as to send one. So the search lists three payments for every ten rows of the
 file, which adds less than a third to the batch. It goes on if that has not used up the caller's `patience_s`. Its work
 is counted in rows and not in seconds, so that a slow machine finds no less.
 """
@@ -26,8 +26,8 @@ DAYS: Final = 40  # a month, and some days by which its payments may be late
 DAY_NS: Final = 86_400 * 10**9
 LIMIT_S: Final = 10.0  # for the whole search
 SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
-LISTED_PER_ROW: Final = 0.4
-LISTED_ROWS_MIN: Final = 4000
+LISTED_PER_ROW: Final = 0.3
+LISTED_ROWS_MIN: Final = 3000
 QUESTION_ROWS: Final = 300  # In a long history, a page with few rows takes as long as one with so many.
 ENTRY_ROWS: Final = 10  # The same for each log entry of an account, whose block the node reads from a file.
 SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in each entry
