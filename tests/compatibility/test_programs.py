@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from bankd.core.versions import REVERSALS_SINCE
 from tests.client.fake_server import FakeServer
 from tests.compatibility.program import TODAY
 from tests.compatibility.program import released as released
@@ -82,6 +83,7 @@ def output_of(version, form):
     """What each command gives a script: its exit code, and the shapes of its result and of its error."""
     lines = "".join(f"{command} -o {form}\n" for command in COMMANDS.splitlines())
     with FakeServer() as server:
+        server.reads = REVERSALS_SINCE  # At a node without a history, batch warns that it cannot find look-alikes.
         ran = version.run("-c", RUN_COMMANDS, server.address, input=lines)
     assert ran.returncode == 0, ran.stderr
     for line in ran.stdout.splitlines():
