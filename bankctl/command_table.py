@@ -12,6 +12,7 @@ from bankctl.command_context import HISTORY_S
 from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
+from bankctl.parsing.read_flags import MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.parsing.transaction_table import (
     ACCOUNT,
     ADD_CURRENCY,
@@ -30,7 +31,7 @@ from bankctl.parsing.transaction_table import (
     UPDATE_ACCOUNT,
     VALUE_DATE,
 )
-from bankctl.periods import parse_moment, parse_month, parse_zone
+from bankctl.periods import parse_moment
 from bankctl.values import (
     KINDS,
     check_amount,
@@ -43,7 +44,6 @@ from bankctl.values import (
     parse_heading,
     parse_id_prefix,
     parse_kinds,
-    parse_read_mode,
     parse_run,
     to_headings,
     to_kinds,
@@ -54,7 +54,6 @@ COMPLETE: Final = "__complete"  # called by the completion scripts
 
 FORMATS: Final = ("text", "table", "json", "jsonl", "csv")
 COLORS: Final = ("auto", "always", "never")
-READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
 FILE_FORMATS: Final = ("csv", "jsonl", "parquet")
 SHELLS: Final = ("bash", "zsh", "fish")
 
@@ -83,15 +82,8 @@ GLOBAL_FLAGS: Final = (
     Flag("--version", "show the version of bankctl", short="-V"),
 )  # fmt: skip
 
-READ: Final = Flag(
-    "--read", "linearizable, stale, bounded:TIME or at-least:INDEX", "MODE", parse_read_mode, "linearizable", READS, env="BANKCTL_READ",
-)  # fmt: skip
-
 SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
 UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
-TIMEZONE: Final = Flag(
-    "--timezone", "time zone of the times that you give, such as Europe/Zurich", "ZONE", parse_zone, "UTC"
-)
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
     "--kind", "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, check, currency, transaction, empty, or all", "KIND,...",
@@ -100,7 +92,6 @@ KIND: Final = Flag(
 WIDE: Final = Flag(
     "--wide", "always give CSV the columns for currencies, labels, transactions and holds (default: if they are in use)"
 )
-ORDERS: Final = ("time", "value-date")
 STATEMENT_ABOUT: Final = """\
 Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid. A hold moves no money, so
 only its captures are listed. Times are shown in --timezone, with their offset. JSON keeps `time` in UTC, and adds `local_time`.
@@ -114,7 +105,7 @@ account, or for a ceiling or a velocity limit, count for --status as invalid-acc
 ACCOUNTS_ABOUT: Final = """\
 A trial balance has the accounts that were open at that moment, and @opening, which has paid their opening balances. It has no settings or holds. The
 sums follow the list: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. The exit code is 8 if all accounts do not add up
-to 0 in each currency."""
+to 0 in each currency. With --by value-date, --at is a day, and --at-index leaves out what was recorded later."""
 BALANCE_ABOUT: Final = """\
 The balance includes money that is held. If the account has open holds, the line ends with what is held, what is incoming, and what is available: the
 balance less the floor and what is held. A script that needs these three in any case adds --available."""
@@ -206,12 +197,13 @@ COMMANDS: Final = (
         (
             Flag("--after", "list only accounts after this one", "ACCOUNT", default=""),
             Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
-            Flag("--prefix", "only accounts whose id begins with this", "TEXT"),
+            PREFIX,
             attrs.evolve(LABEL, summary="only accounts that have this label; may be repeated"),
             Flag("--system", "include system accounts, which begin with @"),
             Flag("--sum", "instead of the accounts, show the sum of their balances for each currency"),
             Flag("--at", "a trial balance: the balances right before this time, such as 2026-12-01, and their sums", "TIME", parse_moment),
             Flag("--at-index", "the same, right after this log index", "INDEX", parse_count),
+            Flag("--by", "time or value-date: what decides whether a transfer counts before --at", "ORDER", one_of(ORDERS), "time", ORDERS),
             TIMEZONE, WIDE, READ,
         ),
         about=ACCOUNTS_ABOUT, timeout_s=None,
@@ -259,7 +251,7 @@ COMMANDS: Final = (
         ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.statement:statement",
         ("statement acct1 --month 2026-11 --by value-date", "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv"), (ACCOUNT,),
         (
-            Flag("--month", "a month, such as 2026-11", "MONTH", parse_month), SINCE, UNTIL,
+            MONTH, SINCE, UNTIL,
             attrs.evolve(TIMEZONE, summary="time zone of the period and of the times that are shown, such as Europe/Zurich"),
             Flag("--by", "time or value-date: what decides the period and the order of a transfer", "ORDER", one_of(ORDERS), "time", ORDERS),
             Flag("--at-index", "by value date, only what was recorded up to this log index", "INDEX", parse_count),
@@ -382,6 +374,11 @@ GROUPS: Final = (
     Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
     Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
     Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),
+    Group(
+        ("report",),
+        "reports for accountants",
+        ("report turnover --month 2026-11", "report turnover --since 2026-01-01 --sum"),
+    ),
     Group(("seal",), "proof that the history is unchanged", ("seal create november.seal", "seal check november.seal")),
     Group(("bench",), "measurements", ("bench run --duration 10s", "bench run --concurrency 8 --batch 1000 --verify")),
 )

@@ -8,8 +8,10 @@ import attrs
 
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankctl.commands.accounts import FIRST_COLUMNS, HOLDS, LISTED, MOMENT, PastMoment, hold_values, row_of
+from bankctl.commands.books.period import check_whole_days
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.outcomes import named_values
+from bankctl.periods import nanoseconds
 from bankctl.printing.columns import (
     CURRENCY,
     INT,
@@ -25,7 +27,8 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.rows import needs_wide
-from bankd.client import AccountsPage, BalanceSum, Sums
+from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
+from bankd.client.statements import Period, local_time
 from bankd.client.transaction_results import RunningSums
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
@@ -55,6 +58,7 @@ SUMS: Final = (*TOTAL, *HOLDS)
 PAST_SUMS: Final = (*TOTAL, Column("positive", MONEY), Column("negative", MONEY))
 PAST_ACCOUNTS: Final = (*FIRST_COLUMNS, *CURRENCY)  # the settings and the holds of a past moment are not known
 PAST_HEAD: Final = (Column("index", INT), *MOMENT, Column("provisional", YES_NO))
+DATED_HEAD: Final = (*PAST_HEAD, Column("by", WORD), Column("timezone", WORD))
 
 
 @attrs.frozen
@@ -64,6 +68,24 @@ class Selection:
     prefix: str
     labels: Mapping[str, str]
     system: bool
+
+
+@attrs.frozen
+class DatedMoment(PastMoment):
+    """The start of a day, by value date. What was recorded after `after_index` does not count."""
+
+    zone: "tzinfo"
+
+    @classmethod
+    def of_day(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "DatedMoment":
+        """Raises CommandFailed (usage)."""
+        if (before := nanoseconds("--at", at, timezone)) is None:
+            raise usage("--by value-date needs --at", "add the first day that does not count, such as --at 2026-12-01")
+        check_whole_days(Period(before, None, timezone), "give --at as a day, such as 2026-12-01")
+        return cls(at_index, before, timezone)
+
+    def __str__(self) -> str:
+        return f"by value date before {local_time(self.before or 0, self.zone).date()} ({self.zone})"
 
 
 def list_all(
@@ -77,6 +99,7 @@ def list_all(
     sum: bool,
     at: "datetime | None",
     at_index: int | None,
+    by: str,
     timezone: "tzinfo",
     wide: bool,
     read: ReadMode,
@@ -86,13 +109,17 @@ def list_all(
         raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
     if sum and (after or limit):
         raise usage("--sum adds up all accounts with the prefix and the labels", "leave out --after and --limit")
-    moment = PastMoment.of_flags(at, at_index, timezone)
+    is_dated = by == "value-date"
+    moment = DatedMoment.of_day(at, at_index, timezone) if is_dated else PastMoment.of_flags(at, at_index, timezone)
     selection = Selection(prefix or "", label, system or moment is not None)  # the sums are 0 only with `@opening`
     if moment is not None and label:
         context.printer.warn("--label selects by the labels that the accounts have now, not by those of that moment")
     if sum:
         return add_up(context, selection, read) if moment is None else add_up_past(context, selection, moment, read)
-    found = pages(context, after, limit, selection, moment, read)
+    if isinstance(moment, DatedMoment):
+        found = iter([dated_page(context, after, limit, selection, moment, read)])
+    else:
+        found = pages(context, after, limit, selection, moment, read)
     first = next(found)
     columns = LISTED if moment is None else PAST_ACCOUNTS
     is_wide = wide or needs_wide(context, columns, map(row_of, first.accounts), more=first.more)
@@ -206,6 +233,28 @@ def trial_balance(
     return conclude(context, moment, sums, is_whole=is_whole)
 
 
+def by_value_date(context: CommandContext, selection: Selection, moment: DatedMoment, read: ReadMode) -> TrialBalance:
+    return context.bank.trial_balance(
+        at=moment.before,
+        at_index=moment.after_index,
+        by="value-date",
+        timezone=moment.zone,
+        prefix=selection.prefix,
+        labels=selection.labels,
+        read=read,
+        timeout_s=context.left_s() or HISTORY_S,
+    )
+
+
+def dated_page(
+    context: CommandContext, after: str, limit: int | None, selection: Selection, moment: DatedMoment, read: ReadMode
+) -> AccountsPage:
+    found = by_value_date(context, selection, moment, read)
+    accounts = [one for one in found.accounts if one.account > after]
+    listed = tuple(accounts[:limit])
+    return AccountsPage(listed, len(listed) < len(accounts), found.index, 0, provisional=found.provisional)
+
+
 def add_up_past(context: CommandContext, selection: Selection, moment: PastMoment, read: ReadMode) -> Exit:
     def ask(at_index: int | None, *, system: bool) -> Sums:
         conditions = attrs.asdict(attrs.evolve(selection, system=system))
@@ -214,9 +263,15 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
             at=moment.before, at_index=at_index, read=read, timeout_s=timeout_s, **conditions
         )
 
-    found = ask(moment.after_index, system=True)
-    # The sums of a tenant are those of its own accounts, and so the same without `@opening`.
-    is_whole = not (selection.prefix or selection.labels) and found.sums != ask(found.index or None, system=False).sums
+    found: Sums | TrialBalance
+    is_whole = not (selection.prefix or selection.labels)
+    if isinstance(moment, DatedMoment):
+        found = by_value_date(context, selection, moment, read)
+        is_whole = is_whole and any(one.account == OPENING_ACCOUNT for one in found.accounts)
+    else:
+        found = ask(moment.after_index, system=True)
+        # The sums of a tenant are those of its own accounts, and so the same without `@opening`.
+        is_whole = is_whole and found.sums != ask(found.index or None, system=False).sums
     rows = [row_of_sum(one, found.index) for one in found.sums]
     head = head_of(context, moment, found.index, provisional=found.provisional)
     context.printer.listing(Listing("sums", PAST_SUMS, rows, sum_in_words, head))
@@ -228,9 +283,17 @@ def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisio
     if provisional:
         assert moment.before is not None, "a log index is never in the future"
         when = to_the_millisecond(moment.before)
-        context.printer.warn(f"{when} is in the future: these are the balances now, and they may change")
-    row: Row = {"index": index, **attrs.asdict(moment), "provisional": provisional or None}
+        known = (
+            "more transfers may follow"
+            if isinstance(moment, DatedMoment)
+            else "these are the balances now, and they may change"
+        )
+        context.printer.warn(f"{when} is in the future: {known}")
+    row: Row = {"index": index, **attrs.asdict(moment, recurse=False), "provisional": provisional or None}
     head = Record(PAST_HEAD, row, f"balances {moment}")
+    if isinstance(moment, DatedMoment):
+        row = {**row, "by": "value-date", "timezone": str(moment.zone)}
+        head = Record(DATED_HEAD, row, f"{head.text}   as of index {index}")
     if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
         context.printer.note(head.text)
         return None

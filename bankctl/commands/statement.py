@@ -1,7 +1,7 @@
 """`statement`: what changed the balance of an account in a period, by the time of recording or by value date."""
 
 from collections.abc import Iterator
-from datetime import datetime, time, tzinfo
+from datetime import datetime, tzinfo
 from functools import partial
 from itertools import chain, islice
 from time import time_ns
@@ -10,9 +10,9 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
+from bankctl.commands.books.period import for_people, period_of_flags
 from bankctl.errors import refusal, usage
 from bankctl.outcomes import optional_columns, row_of
-from bankctl.periods import period
 from bankctl.printing.columns import (
     EXACT_TEXT,
     INT,
@@ -28,7 +28,7 @@ from bankctl.printing.output import Listing, Record
 from bankctl.rows import HOLD, leg_columns, needs_wide
 from bankd.client import Account, StatementLine
 from bankd.client.drivers.base import run_blocking
-from bankd.client.statements import Period, StatementReader, is_utc, local_rfc3339, next_month
+from bankd.client.statements import Period, StatementReader, is_utc, local_rfc3339
 from bankd.errors import Exit
 from bankd.types import ReadMode
 
@@ -72,18 +72,9 @@ def statement(
     wide: bool,
     read: ReadMode,
 ) -> Exit:
-    if month is None and since is None:
-        raise usage("a statement needs its period", "add --month 2026-11, or --since and perhaps --until")
-    if month is not None and (since or until):
-        flag = "--since" if since else "--until"
-        raise usage(f"--month and {flag} name two periods", "give --since and --until, or --month alone")
-    first, last = (since, until) if month is None else (month, datetime.combine(next_month(month), time()))
-    span = Period(*period(first, last, timezone), timezone)
+    span = period_of_flags("a statement", month, since, until, timezone, by)
     if by == "time" and at_index is not None:
         raise usage("--at-index works only with --by value-date", "a period that is over never changes without it")
-    if by == "value-date" and (end_ns := span.end_within_day()) is not None:
-        message = f"value dates are whole days, and {for_people(end_ns, timezone)} begins none in {timezone}"
-        raise usage(message, "give --since and --until as days, such as 2026-11-01")
     found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
     reader = StatementReader(context.bank, found, span, read, lambda: context.left_s() or HISTORY_S)
     if by == "time":
@@ -161,10 +152,6 @@ def in_zone(listing: Listing, zone: tzinfo, *, is_json: bool) -> Listing:
         rows=({**row, "local_time": row.get("time")} for row in listing.rows),
         head=Record([*head.columns, Column("timezone", WORD)], {**head.row, "timezone": str(zone)}, head.text),
     )
-
-
-def for_people(time_ns: int, zone: tzinfo) -> str:
-    return local_rfc3339(time_ns, zone, digits=3)
 
 
 def own_values(account: Account) -> Row:

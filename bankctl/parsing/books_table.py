@@ -2,16 +2,38 @@
 
 from typing import Final
 
+import attrs
+
 from bankctl.parsing.command_types import Argument, Command, Flag
+from bankctl.parsing.read_flags import MONTH, ORDERS, PREFIX, READ, TIMEZONE
+from bankctl.periods import parse_moment
+from bankctl.values import one_of, parse_count
 
 BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")
+REPORT_PERIOD: Final = (
+    MONTH,
+    Flag("--since", "in place of --month: the first day, such as 2026-01-01", "TIME", parse_moment),
+    Flag("--until", "the first day after the period (default: no end)", "TIME", parse_moment),
+    attrs.evolve(TIMEZONE, summary="time zone in which months and days begin, such as Europe/Zurich"),
+    Flag("--by", "value-date or time: what decides the period of a transfer", "ORDER", one_of(ORDERS), "value-date", ORDERS),
+    Flag("--at-index", "only what was recorded up to this log index", "INDEX", parse_count),
+)  # fmt: skip
 
+TURNOVER_ABOUT: Final = """\
+Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of each currency follow the list: in a
+table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
 SEAL_CREATE_ABOUT: Final = """\
 Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names or amounts."""
 SEAL_CHECK_ABOUT: Final = """\
 Computes the hashes again, and says which rows differ from the seal. The exit code is 8 if any differ, and otherwise 5 if a node could not be read."""
 
 BOOKS_COMMANDS: Final = (
+    Command(
+        ("report", "turnover"), "list the debits and credits of each account in a month", "bankctl.commands.books.turnover:turnover",
+        ("report turnover --month 2026-11 --prefix shop:", "report turnover --since 2026-01-01 --until 2027-01-01 -o csv"), (),
+        (*REPORT_PERIOD, PREFIX, Flag("--sum", "instead of the accounts, show their totals for each currency"), READ),
+        about=TURNOVER_ABOUT, timeout_s=None,
+    ),
     Command(
         ("seal", "create"), "write a file that proves later that the history is unchanged", "bankctl.commands.books.seal:create",
         ("seal create november.seal", "seal create november.seal --backup bank.snap"),

@@ -25,6 +25,7 @@ TOP = [
     "history",
     "hold",
     "period",
+    "report",
     "reverse",
     "seal",
     "snapshot",

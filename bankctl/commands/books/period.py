@@ -1,0 +1,32 @@
+"""Read the period of a statement or a report from its flags."""
+
+from datetime import datetime, time, tzinfo
+
+from bankctl.errors import usage
+from bankctl.periods import period
+from bankd.client.statements import Period, local_rfc3339, next_month
+
+
+def period_of_flags(
+    report: str, month: datetime | None, since: datetime | None, until: datetime | None, timezone: tzinfo, by: str
+) -> Period:
+    """Raises CommandFailed (usage). `report` says in the message what needs the period, such as "a statement"."""
+    if month is None and since is None:
+        raise usage(f"{report} needs its period", "add --month 2026-11, or --since and perhaps --until")
+    if month is not None and (since or until):
+        flag = "--since" if since else "--until"
+        raise usage(f"--month and {flag} name two periods", "give --since and --until, or --month alone")
+    first, last = (since, until) if month is None else (month, datetime.combine(next_month(month), time()))
+    span = Period(*period(first, last, timezone), timezone)
+    if by == "value-date":
+        check_whole_days(span, "give --since and --until as days, such as 2026-11-01")
+    return span
+
+
+def check_whole_days(span: Period, hint: str) -> None:
+    if (end_ns := span.end_within_day()) is not None:
+        raise usage(f"value dates are whole days, and {for_people(end_ns, span.zone)} begins none in {span.zone}", hint)
+
+
+def for_people(time_ns: int, zone: tzinfo) -> str:
+    return local_rfc3339(time_ns, zone, digits=3)

@@ -1,0 +1,105 @@
+"""`report turnover`: the opening balance, debits, credits and closing balance of each account in a period."""
+
+from collections.abc import Iterator
+from datetime import datetime, tzinfo
+from typing import Final, Literal
+
+from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
+from bankctl.commands.books.period import for_people, period_of_flags
+from bankctl.outcomes import named_values
+from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, SMALL_INT, TIME, WORD, YES_NO, Column, Row
+from bankctl.printing.output import Format, Listing, Record
+from bankctl.printing.table import GAP
+from bankd.client import Turnover, TurnoverLine
+from bankd.client.statements import Period
+from bankd.errors import Exit
+from bankd.types import ReadMode
+
+FIGURES: Final = (
+    Column("opening_balance", MONEY, "OPENING"),
+    Column("debits", MONEY),
+    Column("credits", MONEY),
+    Column("closing_balance", MONEY, "CLOSING"),
+    Column("count", INT),
+)
+CURRENCY: Final = (Column("currency", WORD, in_table=False), Column("exponent", SMALL_INT, in_table=False))
+ACCOUNTS: Final = (Column("account", EXACT_TEXT), *FIGURES, *CURRENCY)
+TOTALS: Final = (*FIGURES, Column("accounts", INT), *CURRENCY)
+HEAD: Final = (
+    *(Column("since", TIME), Column("until", TIME), Column("timezone", WORD), Column("by", WORD)),
+    *(Column("index", INT), Column("provisional", YES_NO), Column("closed", YES_NO)),
+)
+
+
+def turnover(
+    context: CommandContext,
+    *,
+    month: datetime | None,
+    since: datetime | None,
+    until: datetime | None,
+    timezone: tzinfo,
+    by: Literal["time", "value-date"],
+    prefix: str | None,
+    at_index: int | None,
+    sum: bool,
+    read: ReadMode,
+) -> Exit:
+    span = period_of_flags("a report", month, since, until, timezone, by)
+
+    def ask(after: str, index: int | None) -> Turnover:
+        return context.bank.turnover(
+            since=span.since_ns,
+            until=span.until_ns,
+            timezone=timezone,
+            by=by,
+            prefix=prefix or "",
+            after=after,
+            limit=1 if sum else PAGE_ROWS,
+            at_index=index,
+            read=read,
+            timeout_s=context.left_s() or HISTORY_S,
+        )
+
+    def accounts(page: Turnover) -> Iterator[Row]:
+        yield from map(row_of, page.accounts)
+        while page.next_after:
+            page = ask(page.next_after, page.index)
+            yield from map(row_of, page.accounts)
+
+    first = ask("", at_index)
+    head, totals = head_of(context, span, first), list(map(row_of, first.totals))
+    if sum:
+        context.printer.listing(Listing("totals", TOTALS, totals, head=head))
+    else:
+        foot = Listing("totals", TOTALS, totals, total_in_words)
+        context.printer.listing(Listing("accounts", ACCOUNTS, accounts(first), head=head, foot=lambda: foot))
+    if not totals:
+        context.printer.note("no account matches in this period")
+    if first.provisional:
+        context.printer.warn("this period is not over, and more transfers may follow")
+    return Exit.OK
+
+
+def row_of(line: TurnoverLine) -> Row:
+    return {column.key: getattr(line, column.key) for column in (*ACCOUNTS, *TOTALS)}
+
+
+def total_in_words(row: Row) -> str:
+    return GAP.join(["total", *named_values((*FIGURES, Column("accounts", INT)), row)])
+
+
+def head_of(context: CommandContext, span: Period, found: Turnover) -> Record | None:
+    """Return what names the period and the log index, or print it as a note where the format has no head."""
+    if found.by == "value-date":
+        period = f"by value date from {span.first_day} {'on' if span.until_ns is None else f'to {span.last_day}'}"
+    else:
+        end = "now" if span.until_ns is None else for_people(span.until_ns, span.zone)
+        period = f"by record time from {for_people(span.since_ns, span.zone)} to {end}"
+    state = "closed" if found.closed else f"repeat with --at-index {found.index}"
+    text = f"turnover {period} ({span.zone}){GAP}as of index {found.index} ({state})"
+    if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
+        context.printer.note(text)
+        return None
+    row: Row = {"since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone), "by": found.by}
+    flags: Row = {"provisional": found.provisional or None, "closed": found.closed or None}
+    return Record(HEAD, {**row, "index": found.index, **flags}, text)
