@@ -1,14 +1,21 @@
-"""A trial balance over gRPC."""
+"""A trial balance and a turnover over gRPC."""
+
+from functools import partial
 
 import grpc
 import pytest
 
 from bankd.core.versions import TRANSACTIONS_SINCE
-from bankd.pb.ledger_pb2 import ListAccountsRequest, SumBalancesRequest
+from bankd.pb.ledger_pb2 import GetTurnoverRequest, ListAccountsRequest, SubmitTransactionsRequest, SumBalancesRequest
 from tests.gateway.harness.calls import Bank, refused
 from tests.gateway.harness.threaded import GatewayThread
 
 YEAR_2200_NS = 7_258_118_400 * 10**9
+JANUARY = {
+    "since": {"time_ns": 1577836800 * 10**9, "date": "2020-01-01"},
+    "until": {"time_ns": 1580515200 * 10**9, "date": "2020-02-01"},
+    "by_value_date": True,
+}
 
 
 def test_accounts_and_sums_are_those_right_before_the_time(bank, name):
@@ -42,5 +49,34 @@ def test_an_older_node_gets_no_moment_that_it_would_ignore(node):
             refused(lambda: ledger.ListAccounts(ListAccountsRequest(at_ns=YEAR_2200_NS))),
             refused(lambda: ledger.SumBalances(SumBalancesRequest(at_ns=YEAR_2200_NS))),
             refused(lambda: ledger.SumBalances(SumBalancesRequest(at_index=1))),
+            refused(lambda: ledger.GetTurnover(GetTurnoverRequest(**JANUARY))),
         ]
     assert ({one.reason for one in refusals}, node.requests) == ({"PROGRAM_TOO_OLD"}, [])
+
+
+def test_turnover_by_value_date_has_what_was_dated_back_and_refuses_what_does_not_fit(bank, name):
+    bank.create(f"{name}:a", 100)
+    bank.create(f"{name}:b")
+    leg = {"transfer": {"source": f"{name}:a", "target": f"{name}:b", "amount": 70}}
+    dated = {"tx_id": f"{name} dated", "legs": [leg], "value_date": "2020-01-15"}
+    bank.ledger.SubmitTransactions(SubmitTransactionsRequest(transactions=[dated]))
+
+    def ask(**fields):
+        return bank.ledger.GetTurnover(GetTurnoverRequest(**{**JANUARY, "prefix": f"{name}:", **fields}))
+
+    assert [(one.debits, one.closing_balance) for one in ask().lines] == [("70", "-70"), ("0", "70")]
+    groups, split = [{"name": "B", "patterns": [f"{name}:b"]}], {"time_ns": 1578614400 * 10**9, "date": "2020-01-10"}
+    found = ask(groups=groups, splits=[split])
+    assert [(one.name, list(one.changes)) for one in found.lines] == [("B", ["0", "70"]), ("", ["0", "-70"])]
+    for reason, fields in [
+        ("PERIOD_INVALID", {"since": {"time_ns": split["time_ns"]}}),
+        ("PERIOD_INVALID", {"since": {"date": "2020-01-01"}}),
+        ("PERIOD_INVALID", {"since": JANUARY["until"], "until": JANUARY["since"]}),
+        ("PERIOD_INVALID", {"groups": groups, "splits": [split] * 366}),
+        ("GROUPS_INVALID", {"splits": [split]}),
+        ("GROUPS_INVALID", {"groups": groups, "after": "b"}),
+        ("GROUPS_INVALID", {"groups": groups * 2}),
+        ("BATCH_TOO_LARGE", {"groups": [{}] * 60_000}),
+        ("NOT_APPLIED", {"at_index": 2**60}),
+    ]:
+        assert refused(partial(ask, **fields)).reason == reason

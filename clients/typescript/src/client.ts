@@ -75,6 +75,7 @@ import {
   type TransactionResult,
 } from './transactions.js';
 import { sumBalancesAt, trialBalance, type PastConditions, type PastSums, type TrialBalance } from './trial_balance.js';
+import { turnover, type Turnover, type TurnoverConditions } from './turnover.js';
 
 const WAIT_MS = 5000; // for a change, in one call
 const RETRY_MS = 500; // after a failure that took all the time of a call
@@ -199,6 +200,14 @@ export class BankClient {
   /** The balances of all accounts at a past moment, and their sum for each currency. `timeoutMs` is for each page of 1000. */
   async trialBalance(conditions: PastConditions): Promise<TrialBalance> {
     return trialBalance(this.#caller, conditions);
+  }
+
+  /**
+   * The opening balance, debits, credits and closing balance of each account in a period, or their sums for `groups`. The closing balances
+   * are a trial balance by value date. `timeoutMs` is for each page of 1000, and for the first one the node reads the whole period.
+   */
+  async turnover(conditions: TurnoverConditions): Promise<Turnover> {
+    return turnover(this.#caller, conditions);
   }
 
   /** One balance. Rejects with an `AccountNotFoundError`. */

@@ -14,6 +14,7 @@ import {
   NotATransferError,
   type Leg,
 } from 'bank-cluster';
+import { FakeGateway } from './fake_gateway.mjs';
 
 const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
 const pay = (to: string, amount: bigint) => legs.transfer({ from: 'ann', to, amount });
@@ -123,4 +124,37 @@ test('history and watch show other kinds only on request', async () => {
   assert.deepEqual(await kinds({ valueDateMin: '2026-11-30', valueDateMax: '2026-11-30' }), ['transfer']);
   const { changes } = await bank.getChangesPage({ after: '0', kinds: ['currency'] });
   assert.deepEqual(changes.flatMap(({ transfer }) => transfer?.currency ?? []), ['JPY', 'KWD']);
+});
+
+test('a turnover counts by value date or by time, in any zone, for accounts and for groups', async () => {
+  await bank.createAccount('dated:ext', { floor: NO_FLOOR });
+  await bank.createAccount('dated:ann');
+  const { time } = await bank.transfer({ from: 'dated:ext', to: 'dated:ann', amount: 70n, valueDate: '2018-11-04' });
+  const asked = { month: '2018-11', prefix: 'dated:', timeZone: 'America/Sao_Paulo' }; // that day had no midnight there
+  const { accounts, totals, closed } = await bank.turnover(asked);
+  assert.deepEqual(accounts.map((one) => [one.name, one.openingBalance, one.debits, one.credits, one.closingBalance]), [
+    ['dated:ann', 0n, 0n, 70n, 70n],
+    ['dated:ext', 0n, 70n, 0n, -70n],
+  ]);
+  assert.deepEqual([totals[0]!.count, closed, (await bank.turnover({ month: '2001-12' })).closed], [2, false, true]);
+  assert.deepEqual((await bank.turnover({ ...asked, by: 'time' })).accounts, []);
+  const groups = { Customers: ['dated:a*'] };
+  const found = await bank.turnover({ ...asked, groups, daily: true });
+  assert.deepEqual([found.groups[0]!.days, found.unmatched[0]!.days, found.unmatchedAccounts], [{ '2018-11-04': 70n }, { '2018-11-04': -70n }, ['dated:ext']]);
+  assert.deepEqual((await bank.turnover({ ...asked, groups, group: 'Customers' })).accounts, [accounts[0]]);
+  for (const [timeZone, hours] of [['Pacific/Kiritimati', 14], ['Pacific/Pago_Pago', -11]] as const) {
+    const day = (later: number) => new Date(time.getTime() + (hours + 24 * later) * 3_600_000).toISOString().slice(0, 10);
+    const today = await bank.turnover({ since: day(0), until: day(1), timeZone, by: 'time', prefix: 'dated:ann' });
+    assert.equal(today.accounts[0]!.credits, 70n);
+  }
+  for (const wrong of [{}, { ...asked, since: '2018-11-01' }, { ...asked, daily: true }]) await assert.rejects(bank.turnover(wrong), TypeError);
+  for (const wrong of [{ month: '2018-13' }, { since: '2018-02-30' }, { ...asked, timeZone: 'Mars' }]) await assert.rejects(bank.turnover(wrong), RangeError);
+});
+
+test('a gateway without turnover is called too old', async () => {
+  const gateway = await FakeGateway.start();
+  const older = new BankClient(gateway.address);
+  await assert.rejects(older.turnover({ month: '2026-11' }), { reason: 'PROGRAM_TOO_OLD' });
+  await older.close();
+  gateway.stop();
 });
