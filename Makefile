@@ -148,6 +148,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.dry_run $(FIGURES)
 	$(PY) -m bench.by_reference $(FIGURES)
 	$(PY) -m bench.trial_balance $(FIGURES)
+	$(PY) -m bench.turnover $(FIGURES)
 	$(PY) -m bench.beside_release $(FIGURES)
 	$(PY) -m bench.bulk_loads --page docs/batch.md
 	$(PY) -m bench.lookalikes --page docs/batch.md

@@ -15,6 +15,7 @@ from array import array
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
 from typing import Final
 
@@ -59,6 +60,7 @@ class History:
     references: bool = False  # Each transfer has a reference of its own: see `reference`.
     callers: int = 0  # So many callers take turns, one log entry each: see `caller`.
     amount_max: int = 1  # The amounts count from 1 to this one, again and again.
+    value_dates: bool = False  # Each transfer is dated back by 0 to 2 days.
     file_rows: int = FILE_ROWS
     end_ns: int = attrs.field(factory=time.time_ns)  # All transfers are older.
 
@@ -147,6 +149,9 @@ def _transfers(first_row: int, history: History) -> TransferRows:
         optional["reference"] = dict(enumerate(map(reference, rows.tolist())))
     if history.callers:
         optional["caller"] = dict.fromkeys(range(ROWS_MAX), caller(first_row // ROWS_MAX % history.callers))
+    if history.value_dates:
+        today = np.datetime64(history.time_ns(first_row) // DAY_NS, "D")
+        optional["value_date"] = dict(enumerate(islice(cycle([str(today - back) for back in range(3)]), ROWS_MAX)))
     sources, targets = workloads.pair(rows, history.accounts)
     no_numbers, uuids = Numbers(0, 0, None), bytearray(os.urandom(16 * ROWS_MAX))
     uuids[6::16] = b"\x40" * ROWS_MAX  # version 4
