@@ -1,0 +1,124 @@
+"""Reports for accountants: a balance sheet, an income statement, and a journal for beancount (docs/books.md).
+
+    chart = Chart.load("chart.toml")
+    balance_sheet(bank, chart, "2026-11").total("Assets")
+
+Each function takes either client. With a `BankClient`, await its result. All of this only reads: the ledger knows
+nothing of charts.
+"""
+
+import warnings
+from collections.abc import Coroutine
+from typing import Any, TypeVar, Unpack, overload
+
+from bankd.books.beancount import journal_text
+from bankd.books.chart import Chart, ChartInvalid
+from bankd.books.reading import (
+    Month,
+    PeriodOptions,
+    ReportOptions,
+    read_balance_sheet,
+    read_days,
+    read_income_statement,
+)
+from bankd.books.reports import Report, ReportLine, unmapped_warning
+from bankd.client import BankClient, SyncBankClient, Turnover
+from bankd.client.drivers.base import run_blocking
+
+__all__ = [
+    "Chart",
+    "ChartInvalid",
+    "Report",
+    "ReportLine",
+    "UnmappedWarning",
+    "balance_sheet",
+    "income_statement",
+    "journal",
+]
+
+T = TypeVar("T")
+Pending = Coroutine[Any, Any, T]
+
+
+class UnmappedWarning(UserWarning):
+    """Some accounts match no pattern of the chart. A report has them in its line "Unmapped"."""
+
+
+@overload
+def balance_sheet(
+    bank: SyncBankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Report: ...
+@overload
+def balance_sheet(
+    bank: BankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Pending[Report]: ...
+def balance_sheet(
+    bank: SyncBankClient | BankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Report | Pending[Report]:
+    """Return the assets, the liabilities and the equity at the end of a month such as "2026-11", or before `until`.
+
+    The earnings so far stand in "Equity:Earnings", so both sides are equal. A report has one `currency`: by default the
+    bank's default currency. With `compare=True` it also has the balances at the beginning of the period.
+
+    `since`, `until`, `timezone`, `by`, `at_index`, `read` and `timeout_s` work as in a client's `turnover`. So the
+    report goes by value date unless you pass `by="time"`. Accounts without a class cause an `UnmappedWarning`.
+
+    Raises:
+      ValueError: the period is missing or invalid, or the bank has no such currency.
+    """
+    return _finish(bank, _warning(read_balance_sheet(bank, chart, month, **options)))
+
+
+@overload
+def income_statement(
+    bank: SyncBankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Report: ...
+@overload
+def income_statement(
+    bank: BankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Pending[Report]: ...
+def income_statement(
+    bank: SyncBankClient | BankClient, chart: Chart, month: Month = None, **options: Unpack[ReportOptions]
+) -> Report | Pending[Report]:
+    """Return the income and the expenses of a month such as "2026-11", or of the time from `since` to before `until`.
+
+    With `compare=True` it also has the period before, which has as many months or days. The other arguments and the
+    errors are those of `balance_sheet`.
+    """
+    return _finish(bank, _warning(read_income_statement(bank, chart, month, **options)))
+
+
+@overload
+def journal(bank: SyncBankClient, chart: Chart, month: Month = None, **options: Unpack[PeriodOptions]) -> str: ...
+@overload
+def journal(bank: BankClient, chart: Chart, month: Month = None, **options: Unpack[PeriodOptions]) -> Pending[str]: ...
+def journal(
+    bank: SyncBankClient | BankClient, chart: Chart, month: Month = None, **options: Unpack[PeriodOptions]
+) -> str | Pending[str]:
+    """Return the text of a beancount file for a month, or for the days from `since` to before `until`.
+
+    It has all currencies. It begins with the balances before the period, has one entry for each day and currency, and
+    ends with balance assertions. The other arguments and the errors are those of `balance_sheet`.
+    """
+
+    async def read() -> str:
+        parts = await read_days(bank, chart, month, **options)
+        _warn_of_unmapped(parts[-1])
+        return journal_text(chart, parts)
+
+    return _finish(bank, read())
+
+
+def _finish(bank: SyncBankClient | BankClient, reading: Pending[T]) -> T | Pending[T]:
+    return run_blocking(reading) if isinstance(bank, SyncBankClient) else reading
+
+
+async def _warning(reading: Pending[Report]) -> Report:
+    report = await reading
+    _warn_of_unmapped(report.turnover)
+    return report
+
+
+def _warn_of_unmapped(turnover: Turnover) -> None:
+    if sentence := unmapped_warning(turnover):
+        warnings.warn(sentence, UnmappedWarning, stacklevel=1)

@@ -1,0 +1,129 @@
+"""Write the turnover of a chart's classes as a journal in the language of beancount.
+
+Beancount counts a debit as positive, so every sign is turned. The journal has one entry for each day and currency. Its
+balance assertions come from the ledger's own balances, and not from these entries, so `bean-check` tests the entries.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import date, timedelta
+from itertools import count
+from typing import Final
+
+from bankd.books.chart import EQUITY, SECTIONS, Chart
+from bankd.books.reports import OUTSIDE, UNMAPPED, Amounts, by_class
+from bankd.client import Turnover
+from bankd.types import Currency
+from bankd.units import format_money
+
+# Our codes have no hyphen, so these names are free. Beancount would read the last three codes as values.
+COMMODITIES: Final = {"": "NO-CODE", "TRUE": "TRUE-X", "FALSE": "FALSE-X", "NULL": "NULL-X"}
+
+
+def journal_text(chart: Chart, parts: Sequence[Turnover]) -> str:
+    """Return the journal of consecutive periods of whole days, which were read with `daily` at one log index."""
+    return "".join(f"{line}\n" for line in Journal(chart, parts).lines())
+
+
+class Journal:
+    def __init__(self, chart: Chart, parts: Sequence[Turnover]) -> None:
+        self._parts = parts
+        self._accounts = account_names([*chart.groups, OUTSIDE])
+        self._width = max(map(len, self._accounts.values()))
+        totals = [line for part in parts for line in part.totals]
+        self._currencies = list(dict.fromkeys(Currency(line.currency, line.exponent) for line in totals))
+        self._used: dict[str, None] = {}  # the classes that have an entry or an assertion
+
+    def lines(self) -> Iterator[str]:
+        first, last = self._parts[0], self._parts[-1]
+        first_day, last_day = _days(first)[0], _days(last)[1] - timedelta(days=1)
+        eve = first_day - timedelta(days=1)
+        body = list(self._body(eve))
+        yield f'option "title" "{first_day} to {last_day}"'
+        yield f"; By {last.by.replace('-', ' ')} in {last.timezone}, at log index {last.index}."
+        yield ""
+        for name in self._used:
+            yield f"{eve} open {self._accounts[name]}"
+            yield f"  class: {_string(name)}"
+        yield from body
+
+    def _body(self, eve: date) -> Iterator[str]:
+        for currency in self._currencies:
+            balances = by_class(self._parts[0], currency, lambda line: line.opening_balance)
+            yield from self._entry(eve, "Balances brought forward", balances, currency)
+        for part in self._parts:
+            for day in sorted({day for line in (*part.groups, *part.unmatched) for day in line.days}):
+                for currency in self._currencies:
+                    yield from self._entry(day, "Net change of the day", _changes(part, day, currency), currency)
+            yield from self._assertions(part)
+
+    def _entry(self, day: date, narration: str, amounts: Amounts, currency: Currency) -> Iterator[str]:
+        if any(amounts.values()):
+            yield ""
+            yield f'{day} * "{narration}"'
+            for name in filter(amounts.get, amounts):
+                yield f"  {self._posting(name, amounts[name], currency)} {_commodity(currency)}"
+
+    def _assertions(self, part: Turnover) -> Iterator[str]:
+        """An assertion is about the beginning of its day. Without `~ 0`, it would allow one minor unit too many."""
+        yield ""
+        for currency in self._currencies:
+            for name, balance in by_class(part, currency, lambda line: line.closing_balance).items():
+                yield f"{_days(part)[1]} balance {self._posting(name, balance, currency)} ~ 0 {_commodity(currency)}"
+
+    def _posting(self, name: str, amount: int, currency: Currency) -> str:
+        self._used[name] = None
+        return f"{self._accounts[name]:{self._width}} {format_money(-amount, currency.exponent):>16}"
+
+
+def account_names(classes: Iterable[str]) -> dict[str, str]:
+    """Return a name that beancount accepts for each class, and for UNMAPPED. No two names are equal.
+
+    An assertion includes the accounts below its own. So a class that has classes below it gets an account `Other`.
+    """
+    paths = {name: tuple(name.split(":")) for name in classes}
+    parents = {path[:length] for path in paths.values() for length in range(1, len(path))}
+    # No word of a class has a colon, so these paths differ from those of all classes.
+    paths |= {name: (*path, ":Other") for name, path in paths.items() if path in parents or len(path) == 1}
+    paths[UNMAPPED] = (EQUITY, ":Unmapped")
+    accounts: dict[tuple[str, ...], str] = {(section,): section for section in SECTIONS}
+    taken: set[str] = set()
+
+    def account_of(path: tuple[str, ...]) -> str:
+        if path not in accounts:
+            wanted = f"{account_of(path[:-1])}:{_component(path[-1])}"
+            numbered = (f"{wanted}-{number}" if number > 1 else wanted for number in count(1))
+            accounts[path] = next(account for account in numbered if account not in taken)
+            taken.add(accounts[path])
+        return accounts[path]
+
+    return {name: account_of(path) for name, path in paths.items()}
+
+
+def _component(word: str) -> str:
+    """A part of a name has letters, digits and hyphens, and begins with a capital letter or a digit."""
+    kept = "".join(one if one.isalpha() or one.isdecimal() else " " for one in unicodedata.normalize("NFC", word))
+    joined = "-".join(kept.split())
+    first = joined[:1].upper()
+    if len(first) == 1 and unicodedata.category(first) in ("Lu", "Nd"):
+        return first + joined[1:]
+    return f"X-{joined}".rstrip("-")
+
+
+def _changes(part: Turnover, day: date, currency: Currency) -> Amounts:
+    return by_class(part, currency, lambda line: line.days.get(day, 0))
+
+
+def _days(part: Turnover) -> tuple[date, date]:
+    """Return the first day of a period, and that of the next."""
+    assert part.until is not None, "a journal has an end"
+    return date(1970, 1, 1) if part.since is None else part.since.date(), part.until.date()
+
+
+def _commodity(currency: Currency) -> str:
+    return COMMODITIES.get(currency.code, currency.code)
+
+
+def _string(text: str) -> str:
+    return '"' + re.sub(r'["\\]', r"\\\g<0>", text) + '"'

@@ -1,0 +1,147 @@
+"""A chart of accounts, which says in which class of the books each account stands, and the file that holds it.
+
+A chart is not stored in the bank, and selects accounts only by their ids. Labels can change, and the reports of a
+closed period must not.
+"""
+
+import json
+import os
+import re
+import tomllib
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple, Self
+
+from bankd import textfile
+from bankd.errors import FileUnusable
+from bankd.file_errors import read_small_file
+from bankd.types import ID_BYTES_MAX, OPENING_ACCOUNT
+
+ASSETS, LIABILITIES, EQUITY, INCOME, EXPENSES = SECTIONS = ("Assets", "Liabilities", "Equity", "Income", "Expenses")
+OPENING_CLASS: Final = "Equity:Opening"  # of `@opening`, unless the chart names that account
+
+PATTERNS_MAX: Final = 4_000  # A node takes 5,000, but we add one.
+CLASS_BYTES_MAX: Final = 256
+FILE_BYTES_MAX: Final = 2 << 20  # room for the most patterns, each in a class of its own
+EXAMPLE: Final = '"Income:Fees" = ["fees"]'
+
+
+class ChartInvalid(ValueError):
+    """A chart has a mistake, or its file cannot be read. The message names the file and the line, if there is one."""
+
+
+class Mistake(NamedTuple):
+    message: str
+    near: tuple[str, ...]  # the class, and perhaps a pattern, by which its line is found
+
+
+class Chart:
+    """The classes of the books, each with the patterns of its accounts.
+
+    A class is a path such as "Liabilities:Customers". Its first word is Assets, Liabilities, Equity, Income or
+    Expenses. A pattern is the id of an account, or a prefix that ends with `*`. If several patterns match an account,
+    its id wins, and otherwise the longest prefix.
+
+    Raises:
+      ChartInvalid: a class or a pattern is invalid, or a pattern stands in two classes.
+    """
+
+    def __init__(self, classes: Mapping[str, list[str] | tuple[str, ...]]) -> None:
+        if mistake := next(_mistakes(classes), None):
+            raise ChartInvalid(mistake.message)
+        self.classes: Mapping[str, tuple[str, ...]] = {name: tuple(patterns) for name, patterns in classes.items()}
+
+    def __repr__(self) -> str:
+        return f"Chart({self.classes!r})"
+
+    @classmethod
+    def load(cls, path: str | os.PathLike[str]) -> Self:
+        """Read a TOML file with the table `[accounts]`, whose keys are the classes.
+
+        Raises:
+          ChartInvalid: the file cannot be read, or has a mistake.
+        """
+        try:
+            text = textfile.decode(read_small_file(Path(path), FILE_BYTES_MAX))
+            tables = tomllib.loads(text)
+        except FileUnusable as error:
+            raise ChartInvalid(str(error)) from None
+        except textfile.NotText as error:
+            raise ChartInvalid(f"{path}:{error.line} {error} (save the file as UTF-8)") from None
+        except (ValueError, RecursionError) as error:
+            raise ChartInvalid(_not_toml(path, error)) from None
+        if mistake := next(_mistakes_of_file(tables), None):
+            raise ChartInvalid(f"{path}:{_line_of(text, mistake.near)} {mistake.message}")
+        return cls(tables["accounts"])
+
+    @property
+    def groups(self) -> Mapping[str, tuple[str, ...]]:
+        """The classes as `turnover` takes them, with one for `@opening`."""
+        if any(OPENING_ACCOUNT in patterns for patterns in self.classes.values()):
+            return self.classes
+        return {**self.classes, OPENING_CLASS: (*self.classes.get(OPENING_CLASS, ()), OPENING_ACCOUNT)}
+
+
+def _mistakes_of_file(tables: Mapping[str, object]) -> Iterator[Mistake]:
+    for key in tables:
+        if key != "accounts":
+            yield Mistake(f"{_quoted(key)} is unknown: the classes of a chart stand below the line [accounts]", (key,))
+    classes = tables.get("accounts")
+    if isinstance(classes, dict) and classes:
+        yield from _mistakes(classes)
+    else:
+        yield Mistake(f"the chart has no classes (write [accounts], and below it lines such as {EXAMPLE})", ())
+
+
+def _mistakes(classes: Mapping[str, object]) -> Iterator[Mistake]:
+    class_of: dict[str, str] = {}  # by pattern
+    for name, patterns in classes.items():
+        if not isinstance(patterns, list | tuple) or not all(isinstance(pattern, str) for pattern in patterns):
+            yield Mistake(f"{_quoted(name)} needs a list of patterns in quotes, as in {EXAMPLE}", (name,))
+            continue
+        if fault := _fault_of_class(name):
+            yield Mistake(f"the class {_quoted(name)} {fault}", (name,))
+        for pattern in patterns:
+            if fault := _fault_of_pattern(pattern, class_of):
+                yield Mistake(f"the pattern {_quoted(pattern)} {fault}", (name, pattern))
+            class_of[pattern] = name
+
+
+def _fault_of_class(name: str) -> str:
+    words = name.split(":")
+    if words[0] not in SECTIONS:
+        return f"must begin with {', '.join(SECTIONS[:-1])} or {SECTIONS[-1]}"
+    if not all(word and word == word.strip() and word.isprintable() for word in words):
+        return "has a part that is empty, begins or ends with a space, or has a character that cannot be printed"
+    return f"is longer than {CLASS_BYTES_MAX} bytes" if len(name.encode()) > CLASS_BYTES_MAX else ""
+
+
+def _fault_of_pattern(pattern: str, class_of: Mapping[str, str]) -> str:
+    prefix = pattern.removesuffix("*")
+    if not pattern or re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", pattern) or len(prefix.encode()) > ID_BYTES_MAX:
+        return f"can match no account: an id has 1 to {ID_BYTES_MAX} bytes, and no control characters"
+    if "*" in prefix:
+        return "has a * before its end: a pattern is an id, or a prefix that ends with *"
+    if pattern in class_of:
+        return f"is in {_quoted(class_of[pattern])} already: an account has one class"
+    return f"is one too many: a chart has at most {PATTERNS_MAX:,}" if len(class_of) == PATTERNS_MAX else ""
+
+
+def _not_toml(path: object, error: Exception) -> str:
+    """tomllib ends its messages with the line and the column, or with "at end of document"."""
+    found = re.fullmatch(r"(.*) \(at line (\d+), column (\d+)\)", str(error), re.DOTALL)
+    where = f"{path}:{found[2]} column {found[3]}: {found[1]}" if found else f"{path}: {error}"
+    return f"{where} (the file is not TOML; a class stands once, and in straight quotes, as in {EXAMPLE})"
+
+
+def _line_of(text: str, near: tuple[str, ...]) -> int:
+    """Find the line of a key, and of a text in its value. tomllib does not return lines."""
+    text, place = re.sub(r"(?m)^[ \t]*#.*", "", text), 0
+    for word in near:
+        if found := re.compile(rf"""(?m)(?:^[ \t\[]*|["'.]){re.escape(word)}["' \t=.\]]""").search(text, place):
+            place = found.end()
+    return text.count("\n", 0, place) + 1
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=not text.isprintable())

@@ -1,0 +1,115 @@
+"""Read the turnover that a report needs, with either client (see client/operations.py)."""
+
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from itertools import pairwise
+from typing import Any, Literal, TypedDict, Unpack
+
+from bankd.books.chart import Chart
+from bankd.books.reports import Report, make_balance_sheet, make_income_statement
+from bankd.client import Turnover
+from bankd.client.core import calls
+from bankd.client.core.argument_types import IntLike, TimeLike
+from bankd.client.core.arguments import time_zone
+from bankd.client.operations import Client, run
+from bankd.client.statements import Period, local_time, period_of
+from bankd.client.turnover import TurnoverOperations
+from bankd.types import AtLeast, Currency, LogIndex, ReadMode
+from bankd.wire.turnover import PARTS_MAX
+
+Month = str | date | None
+
+
+class PeriodOptions(TypedDict, total=False):
+    """The keyword arguments of every report. They mean what they mean for a client's `turnover`."""
+
+    since: "TimeLike | None"
+    until: "TimeLike | None"
+    timezone: tzinfo | str
+    by: Literal["time", "value-date"]
+    at_index: "IntLike | None"
+    read: ReadMode | None
+    timeout_s: float | None
+
+
+class ReportOptions(PeriodOptions, total=False):
+    """The keyword arguments of a balance sheet and of an income statement."""
+
+    currency: str  # its code; by default the bank's default currency
+    compare: bool  # show the period before, too
+
+
+async def read_balance_sheet(client: Client, chart: Chart, month: Month, **options: Unpack[ReportOptions]) -> Report:
+    code, compare, period = _split(options)
+    if month is None and period.get("since") is None:
+        if period.get("until") is None:
+            raise ValueError('a balance sheet needs a month such as "2026-11", or until')
+        if compare:
+            raise ValueError("compare needs a period whose beginning it can show: give a month, or since and until")
+        period["since"] = period["until"]  # An empty period has the balances, and the node adds up no rows for it.
+    turnover = await TurnoverOperations.turnover(client, month, groups=chart.groups, **period)
+    return make_balance_sheet(chart, turnover, await _currency(client, code, turnover, period), compare=compare)
+
+
+async def read_income_statement(client: Client, chart: Chart, month: Month, **options: Unpack[ReportOptions]) -> Report:
+    code, compare, period = _split(options)
+    span = _period(month, period, "an income statement")
+    earlier = _period_before(span) if compare else None
+    turnover = await TurnoverOperations.turnover(client, month, groups=chart.groups, **period)
+    before = None
+    if earlier is not None:
+        at_same_index: PeriodOptions = {**period, **earlier, "at_index": turnover.index}
+        before = await TurnoverOperations.turnover(client, groups=chart.groups, **at_same_index)
+    return make_income_statement(chart, turnover, before, await _currency(client, code, turnover, period))
+
+
+async def read_days(client: Client, chart: Chart, month: Month, **options: Unpack[PeriodOptions]) -> list[Turnover]:
+    """Return the changes of each day, in as many parts as a node's limit on days requires."""
+    span = _period(month, options, "a journal")
+    span.check_whole_days()
+    if span.until_ns is None or span.until_ns == span.since_ns:
+        raise ValueError("a journal needs a period of at least one day: give a month, or since and until")
+    days = (span.last_day - span.first_day).days + 1
+    bounds = [span.first_day + timedelta(days=number) for number in (*range(0, days, PARTS_MAX), days)]
+    parts: list[Turnover] = []
+    # The last part comes first: an earlier one may be closed, and would then choose the older index of its closing.
+    for since, until in reversed(list(pairwise(bounds))):
+        part: PeriodOptions = {**options, "since": since, "until": until}
+        if parts:
+            part["at_index"] = parts[0].index
+        parts.insert(0, await TurnoverOperations.turnover(client, groups=chart.groups, daily=True, **part))
+    return parts
+
+
+def _split(options: ReportOptions) -> tuple[str, bool, PeriodOptions]:
+    period: Any = dict(options)
+    return period.pop("currency", ""), period.pop("compare", False), period
+
+
+def _period(month: Month, options: PeriodOptions, report: str) -> Period:
+    return period_of(month, options.get("since"), options.get("until"), time_zone(options.get("timezone", UTC)), report)
+
+
+def _period_before(period: Period) -> PeriodOptions:
+    """Return as many whole months as the period has, or else as much time on the clocks of its zone."""
+    if period.until_ns is None:
+        raise ValueError("compare needs a period with an end: give a month, or since and until")
+    since, until = local_time(period.since_ns, period.zone), local_time(period.until_ns, period.zone)
+    if period.end_within_day() is None and since.day == until.day == 1:
+        year, month = divmod(2 * _months(since) - _months(until), 12)
+        return {"since": date(year, month + 1, 1), "until": period.since_ns}
+    length = until.replace(tzinfo=None) - since.replace(tzinfo=None)
+    return {"since": (since.replace(tzinfo=None) - length).replace(tzinfo=period.zone), "until": period.since_ns}
+
+
+def _months(moment: datetime) -> int:
+    return moment.year * 12 + moment.month - 1
+
+
+async def _currency(client: Client, code: str, turnover: Turnover, options: PeriodOptions) -> Currency:
+    call = calls.list_currencies(AtLeast(LogIndex(turnover.index)))
+    currencies = await run(client, call, options.get("timeout_s"))
+    found = next((one for one in currencies if one.code == code), None if code else currencies[0])
+    if found is None:
+        known = ", ".join(one.code for one in currencies if one.code) or "only a default currency without a code"
+        raise ValueError(f"the bank has no currency {code!r}: it has {known}")
+    return found

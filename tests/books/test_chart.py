@@ -1,0 +1,65 @@
+"""A chart is read as people save it, and a mistake in it is named with its line."""
+
+import pytest
+
+from bankd.books import Chart, ChartInvalid
+from bankd.books.chart import PATTERNS_MAX
+
+TEXT = '# "Income:Fees" and "x*y"\n[accounts]\n"Assets:Bank Zürich" = ["ext:*"]\n"Income:Fees" = [\n  "fees",\n]\n'
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def load(content):
+        (tmp_path / "chart.toml").write_bytes(content if isinstance(content, bytes) else content.encode())
+        return Chart.load("chart.toml")
+
+    return load
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_chart_is_read_as_editors_save_it(load, encoding, line_end):
+    chart = load(TEXT.replace("\n", line_end).encode(encoding))
+    assert chart.classes == {"Assets:Bank Zürich": ("ext:*",), "Income:Fees": ("fees",)}
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        (TEXT.replace('"Income:Fees" =', '"Revenue:Fees" ='), 'chart.toml:4 the class "Revenue:Fees" must begin with'),
+        (TEXT.replace('"Income:Fees" =', '"Income::Fees" ='), "chart.toml:4 the class .* has a part that is empty"),
+        (TEXT.replace('"Income:Fees" =', f'"Income:{"x" * 250}" ='), "chart.toml:4 .* longer than 256 bytes"),
+        (TEXT.replace('"fees"', '"x*y"'), r'chart.toml:5 the pattern "x\*y" has a \* before its end'),
+        (TEXT.replace('"fees"', '"ext:*"'), 'chart.toml:5 .* is in "Assets:Bank Zürich" already'),
+        (TEXT.replace('"fees"', '""'), "chart.toml:5 .* can match no account"),
+        (TEXT.replace('"fees"', "7"), 'chart.toml:4 "Income:Fees" needs a list of patterns'),
+        (TEXT.replace('["ext:*"]', '"ext:*"'), "chart.toml:3 .* needs a list of patterns"),
+        (TEXT + 'Assets.Cash = ["cash"]\n', 'chart.toml:7 "Assets" needs a list of patterns'),
+        (TEXT + 'Income:Other = ["x"]\n', "chart.toml:7 column 7: .* straight quotes"),
+        (TEXT + '"Income:Fees" = ["x"]\n', "chart.toml:7 column .* a class stands once"),
+        (TEXT.replace("[accounts]", "[Accounts]"), 'chart.toml:2 "Accounts" is unknown'),
+        (TEXT.replace("[accounts]", ""), r"chart.toml:3 .* below the line \[accounts\]"),
+        ("", "chart.toml:1 the chart has no classes"),
+        (TEXT.encode("cp1252"), "chart.toml:3 byte FC is not UTF-8"),
+        (" " * (3 << 20), "larger than the limit of 2.0 MiB"),
+    ],
+    ids=range(16),
+)
+def test_mistake_is_named_with_its_line(load, content, said):
+    with pytest.raises(ChartInvalid, match=said):
+        load(content)
+
+
+def test_chart_has_a_limit_on_its_patterns():
+    patterns = [f"a{number}" for number in range(PATTERNS_MAX)]
+    assert len(Chart({"Assets": patterns}).groups) == 2
+    with pytest.raises(ChartInvalid, match="at most 4,000"):
+        Chart({"Assets": [*patterns, "b"]})
+
+
+def test_opening_is_equity_unless_the_chart_names_it():
+    assert Chart({"Assets": ["*"]}).groups == {"Assets": ("*",), "Equity:Opening": ("@opening",)}
+    assert Chart({"Assets": ["@opening"]}).groups == {"Assets": ("@opening",)}

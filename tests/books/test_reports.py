@@ -1,0 +1,181 @@
+"""Reports agree with DuckDB on the export, beancount accepts the journal, and the page shows what is printed."""
+
+from collections import Counter
+from datetime import date
+from decimal import Decimal
+
+import pytest
+from beancount import loader
+from beancount.core import data
+
+from bankd.books import Chart, UnmappedWarning, balance_sheet, income_statement, journal
+from bankd.books.beancount import account_names, journal_text
+from bankd.books.reports import make_balance_sheet
+from bankd.client import NO_FLOOR, legs
+from bankd.types import DEFAULT_CURRENCY
+from tests.export.test_turnover import RandomBooks, day, questions, served
+
+AWKWARD = 'Assets:bank "Zürich" \\ 7%'
+CLASSES = {
+    AWKWARD: ["ext", "yen:a"],
+    "Assets": ["big:a"],
+    "Liabilities:Wallets": ["w:*"],
+    "Liabilities:Wallets:ones": ["w:1*"],
+    "Liabilities:Wallets:Ones": ["w:13"],
+    "Income:売上": ["w:2*", "yen:b"],
+    "Expenses:ßpesen": ["w:3*"],
+}
+CHANGES = f"""
+    WITH paid AS (
+        SELECT *, coalesce(CASE WHEN $dated THEN value_date END, timezone($zone, time)::DATE) AS day
+        FROM history WHERE ok AND amount > 0 AND log_index <= $index AND coalesce(currency, '') = $currency
+    ), sides AS (
+        SELECT target AS account, amount::HUGEINT AS change, day FROM paid
+        UNION ALL SELECT source, -amount::HUGEINT, day FROM paid
+    )
+    SELECT CASE WHEN account IN ('ext', 'yen:a') THEN '{AWKWARD}' WHEN account = 'big:a' THEN 'Assets'
+        WHEN account = 'w:13' THEN 'Liabilities:Wallets:Ones' WHEN account LIKE 'w:1%' THEN 'Liabilities:Wallets:ones'
+        WHEN account LIKE 'w:2%' OR account = 'yen:b' THEN 'Income:売上' WHEN account LIKE 'w:3%' THEN 'Expenses:ßpesen'
+        WHEN account LIKE 'w:%' THEN 'Liabilities:Wallets' WHEN account = '@opening' THEN 'Equity:Opening'
+        ELSE 'Unmapped' END, sum(change)
+    FROM sides WHERE day >= $since AND day < $until GROUP BY ALL"""
+
+
+def changes(sql, period, index, currency, since, until):
+    """What each class received, less what it paid."""
+    given = {"dated": period["by"] == "value-date", "zone": str(period["timezone"]), "index": index}
+    return Counter(
+        dict(sql.execute(CHANGES, given | {"currency": currency, "since": since, "until": until}).fetchall())
+    )
+
+
+def below(amounts, *sections):
+    return sum(amount for name, amount in amounts.items() if f"{name}:".startswith(tuple(f"{s}:" for s in sections)))
+
+
+@pytest.mark.filterwarnings("ignore::bankd.books.UnmappedWarning")
+@pytest.mark.parametrize(("seed", "file_rows"), [(1, 0), (2, 16)])
+def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, tmp_path):
+    books, chart = RandomBooks(seed, file_rows=file_rows, rows_of_entry=3), Chart(CLASSES)
+    with served(books, tmp_path / "export") as (bank, sql):
+        for number, (period, at_index) in enumerate(questions(books, 6)):
+            since, until, code = period["since"], period["until"], ("", "", "JPY")[(number + seed) % 3]
+            asked = {**period, "at_index": at_index}
+            sheet = balance_sheet(bank, chart, currency=code, compare=True, **asked)
+            income = income_statement(bank, chart, currency=code, compare=True, **asked)
+            index = sheet.turnover.index
+            for previous, (first, end) in enumerate([(since, until), (since - (until - since), since)]):
+                balances = changes(sql, period, index, code, date.min, end)
+                moved = changes(sql, period, index, code, first, end)
+                expected = {
+                    "Assets": -below(balances, "Assets"),
+                    AWKWARD: -balances[AWKWARD],
+                    "Liabilities:Wallets": below(balances, "Liabilities"),
+                    "Liabilities:Wallets:ones": balances["Liabilities:Wallets:ones"],
+                    "Equity:Earnings": below(balances, "Income", "Expenses"),
+                    "Equity": below(balances, "Income", "Expenses", "Equity"),
+                    "Unmapped": balances["Unmapped"],
+                    "Liabilities and equity": -below(balances, "Assets"),
+                }
+                assert {name: sheet.total(name, previous=previous) for name in expected} == expected
+                expected = {
+                    "Income": moved["Income:売上"],
+                    "Expenses": -moved["Expenses:ßpesen"],
+                    "Net income": below(moved, "Income", "Expenses"),
+                    "Unmapped": moved["Unmapped"],
+                }
+                assert {name: income.total(name, previous=previous) for name in expected} == expected
+            if since < until:
+                found = totals_of_beancount(journal(bank, chart, **asked))
+                for code, exponent in [("", 2), ("JPY", 0)]:
+                    balances = changes(sql, period, index, code, date.min, until)
+                    turned = {name: Decimal(-amount).scaleb(-exponent) for name, amount in balances.items() if amount}
+                    assert found.get(code or "NO-CODE", {}) == turned
+
+
+def totals_of_beancount(text):
+    """By currency and by our name of the class. Loading checks the assertions."""
+    entries, errors, _ = loader.load_string(text)
+    assert errors == []
+    classes = {entry.account: entry.meta["class"] for entry in entries if isinstance(entry, data.Open)}
+    totals = {}
+    for posting in (one for entry in entries if isinstance(entry, data.Transaction) for one in entry.postings):
+        totals.setdefault(posting.units.currency, Counter())[classes[posting.account]] += posting.units.number
+    return {code: {name: one for name, one in amounts.items() if one} for code, amounts in totals.items()}
+
+
+def test_names_that_beancount_would_refuse_or_confuse_are_adapted():
+    classes = ["Assets", "Assets:Other", "Income:a b", "Income:A-b", "Income:€", "Equity:Unmapped"]
+    assert [*account_names(classes).values()] == [
+        "Assets:Other", "Assets:Other-2", "Income:A-b", "Income:A-b-2", "Income:X", "Equity:Unmapped",
+        "Equity:Unmapped-2",
+    ]  # fmt: skip
+
+
+CHART = Chart({"Assets:Bank": ["ext"], "Income:Fees": ["fees"], "Liabilities:Wallets": ["w:*"]})
+SETUP = [legs.open("ext", floor=NO_FLOOR), legs.open("fees"), legs.open("w:ann")]
+
+
+@pytest.mark.parametrize(
+    ("period", "headings", "before"),
+    [
+        ({"month": "2026-03"}, ("2026-03", "2026-02"), 2),
+        (
+            {"since": date(2026, 4, 1), "until": date(2026, 7, 1)},
+            ("2026-04-01 to 2026-06-30", "2026-01-01 to 2026-03-31"),
+            7,
+        ),
+        (
+            {"since": date(2026, 3, 2), "until": date(2026, 3, 4)},
+            ("2026-03-02 to 2026-03-03", "2026-02-28 to 2026-03-01"),
+            6,
+        ),
+    ],
+)
+def test_period_before_has_as_many_months_or_days(bank, period, headings, before):
+    bank.submit(SETUP)
+    for amount, dated in [(8, "2025-12-31"), (1, "2026-01-01"), (2, "2026-02-28"), (4, "2026-03-01")]:
+        bank.transfer("ext", "fees", amount, value_date=dated)
+    report = income_statement(bank, CHART, compare=True, **period)
+    assert (report.headings, report.total("Income", previous=True)) == (headings, before)
+
+
+def test_accounts_without_a_class_are_named_in_a_warning(bank):
+    bank.submit([*SETUP, *map(legs.open, "abcde"), legs.transfer("ext", "a", 5)])
+    with pytest.warns(UnmappedWarning, match="no class for a, b, c and 2 more"):
+        sheet = balance_sheet(bank, CHART, until=date(2200, 1, 1))
+    assert [sheet.total(name) for name in ("Assets", "Unmapped", "Liabilities and equity")] == [5, 5, 5]
+
+
+def test_accounts_of_a_tenant_are_balanced_by_a_line_for_all_others(bank):
+    bank.submit([*SETUP, legs.transfer("ext", "w:ann", 500)], value_date="2026-11-05")
+    seen = bank.turnover("2026-11", prefix="w:", groups=CHART.groups, daily=True)
+    sheet = make_balance_sheet(CHART, seen, DEFAULT_CURRENCY, compare=False)
+    assert [sheet.total(name) for name in ("Liabilities", "Equity:Outside", "Liabilities and equity")] == [500, -500, 0]
+    totals = {"Liabilities:Wallets": Decimal(-5), "Equity:Outside": Decimal(5)}
+    assert totals_of_beancount(journal_text(CHART, [seen])) == {"NO-CODE": totals}
+
+
+@pytest.mark.parametrize(
+    ("call", "error", "said"),
+    [
+        (lambda bank: balance_sheet(bank, CHART), ValueError, "needs a month"),
+        (lambda bank: balance_sheet(bank, CHART, "2026-11", currency="JPY"), ValueError, "no currency 'JPY'"),
+        (lambda bank: balance_sheet(bank, CHART, until=day(0), compare=True), ValueError, "compare needs"),
+        (lambda bank: income_statement(bank, CHART, since=day(0), compare=True), ValueError, "compare needs"),
+        (lambda bank: journal(bank, CHART, since=day(0)), ValueError, "at least one day"),
+        (lambda bank: balance_sheet(bank, CHART, "2026-11", curency="JPY"), TypeError, "curency"),
+        (lambda bank: balance_sheet(bank, CHART, "2026-11").total("Income"), KeyError, "no class 'Income'"),
+        (lambda bank: balance_sheet(bank, CHART, "2026-11").total("Assets", previous=True), ValueError, "compare=True"),
+    ],
+)
+def test_question_without_an_answer_is_refused(bank, call, error, said):
+    with pytest.raises(error, match=said):
+        call(bank)
+
+
+async def test_async_client_gets_the_same_reports(async_bank):
+    await async_bank.submit([*SETUP, legs.transfer("ext", "fees", 5)], value_date="2026-11-05")
+    assert (await income_statement(async_bank, CHART, "2026-11")).total("Income:Fees") == 5
+    assert (await balance_sheet(async_bank, CHART, "2026-11")).to_dict()["headings"] == ["2026-11-30"]
+    assert "Income:Fees" in await journal(async_bank, CHART, "2026-11")
