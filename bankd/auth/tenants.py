@@ -132,9 +132,10 @@ def narrow(within: Within, query: Query) -> Query | Refusal:
             return _not_within(within, f"cannot ask by {field.name}")
     if "account" in listed:
         account: str | None = getattr(query, "account")  # noqa: B009
-        if account is None:
-            return _not_within(within, "must name one of them for this list", needs="account")
-        if not account.startswith(within):
+        if account is None and not getattr(query, "prefix", ""):
+            or_prefix = " or a prefix" if "prefix" in listed else ""
+            return _not_within(within, f"must name one of them{or_prefix} for this list", needs="account")
+        if account is not None and not account.startswith(within):
             return _not_within(within, f"{account!r} is none of them", account=account)
     if "prefix" in listed and not selected_prefixes(prefix := getattr(query, "prefix"), within):  # noqa: B009
         return _not_within(within, f"none of them begins with {prefix!r}")

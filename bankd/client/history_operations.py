@@ -1,6 +1,6 @@
 """Define the methods that read the history, once for both clients (see operations.py)."""
 
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 from datetime import date
 from math import inf
 from typing import Protocol, TypedDict, Unpack, cast
@@ -9,7 +9,7 @@ import attrs
 
 from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.core.arguments import day, moment, read_mode, row_kinds, seconds, text, whole
+from bankd.client.core.arguments import day, moment, packed_labels, read_mode, row_kinds, seconds, text, whole
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import Driver
 from bankd.client.drivers.watch import OnError, Watch
@@ -25,6 +25,7 @@ class Conditions(TypedDict, total=False):
     A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means its start in UTC.
     """
 
+    prefix: str  # of the accounts whose ids begin with this
     since: TimeLike | None  # recorded at this time or later
     until: TimeLike | None  # recorded before this time
     until_index: int  # recorded up to this log index
@@ -32,6 +33,9 @@ class Conditions(TypedDict, total=False):
     text: str  # a part of the memo or of the reference, in upper or lower case
     reference: TextLike  # exactly this reference
     caller: str  # sent by the caller of this name
+    labels: Mapping[str, str] | None  # whose transaction has all of these labels
+    amount_min: IntLike | None  # of at least so many minor units
+    amount_max: IntLike | None  # of at most so many
     value_date_min: date | str | None  # with a value date on this day or later
     value_date_max: date | str | None  # with a value date on this day or earlier
     kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, transfers and captures
@@ -60,12 +64,17 @@ class HistoryOperations(Client, Protocol):
         The conditions are keyword arguments. A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a
         date, which means the start of that day in UTC.
 
+        - `prefix` selects the transfers of all accounts whose ids begin with it, each once. They have no `balance`,
+          unless `account` is given too: then it selects those transfers of `account` in which either side has it.
         - `since` selects transfers recorded at this time or later, and `until` those recorded before this time.
         - `until_index` selects transfers recorded up to this log index.
         - `statuses` selects transfers with one of these statuses.
         - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
         - `reference` selects transfers with exactly this reference. Nodes have an index for it.
         - `caller` selects transfers that the caller of this name sent. Add `kinds` to see its other rows.
+        - `labels` selects transfers whose transaction has all of these labels.
+        - `amount_min` and `amount_max` select transfers whose `amount` is at least and at most so many minor units,
+          in any currency.
         - `value_date_min` and `value_date_max` select transfers with a value date from and up to these days.
         - `kinds` selects rows of these kinds, in place of transfers and captures. `list(LegKind)` selects all rows.
         - `newest_first` reverses the order. By default the oldest transfer comes first.
@@ -77,6 +86,7 @@ class HistoryOperations(Client, Protocol):
 
         Raises:
           AccountNotFound: the account does not exist.
+          BankError: no node is new enough for one of the conditions (reason "PROGRAM_TOO_OLD").
         """
         return await run(self, history_call(account, limit, page_token, conditions), timeout_s)
 
@@ -260,6 +270,10 @@ def history_call(
         caller=conditions.get("caller", ""),
         value_date_min=day("value_date_min", conditions.get("value_date_min")),
         value_date_max=day("value_date_max", conditions.get("value_date_max")),
+        labels=packed_labels(conditions.get("labels")),
+        amount_min=cast("int | None", conditions.get("amount_min")),
+        amount_max=cast("int | None", conditions.get("amount_max")),
+        prefix=conditions.get("prefix", ""),
     )
     mode = read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
     return calls.list_transfers(query, page_token, mode)

@@ -34,19 +34,20 @@ from bankd.core.ledger.filed import (
     of_kind,
 )
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
-from bankd.core.ledger.reads.conditions import exact_value, row_matches, tests_values
+from bankd.core.ledger.reads.conditions import exact_value, matching_payments, row_matches, tests_payments, tests_values
 from bankd.core.ledger.reads.history import ROWS_READ_MAX, VALUES_READ_MAX
+from bankd.core.ledger.reads.within import sees_row
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.filed_balances import balances_before
 from bankd.snapshot.filed_payments import read_payments
-from bankd.snapshot.history_search import Passed, Search
+from bankd.snapshot.history_search import Passed, Search, rows_of_accounts
 from bankd.snapshot.jobs import Work, blocking, run_blocking
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import Found, IdIndex
 from bankd.storage.history.id_segment import Segment
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import ReferenceIndex
-from bankd.types import LogIndex, TimeNs
+from bankd.types import AccountId, LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
@@ -226,6 +227,7 @@ class _Page:
     """A page in the making."""
 
     query: ListTransfers
+    ids: Sequence[AccountId]  # of all accounts, by number
     rows: Iterator[tuple[int, int] | Passed]  # that may match, in order, each with the account's balance
     limit: int
     transfers: list[FiledTransfer] = attrs.field(factory=list)
@@ -259,10 +261,23 @@ class _Page:
         query = self.query
         block = files.block_of(row) if _block_may_match(files, query, row) else None
         self.reads += ROWS_READ_MAX // VALUES_READ_MAX if block is None or tests_values(query, block.optional) else 1
-        if block is not None and row_matches(query, block.statuses[row - block.first_row], partial(block.value, row)):
+        if block is not None and self._matches(block, row):
             self.transfers.append(block.transfer(row))
             self.found.append(row)
             self.balances.append(balance)
+
+    def _matches(self, block: HistoryBlock, row: int) -> bool:
+        query, place = self.query, row - block.first_row
+        if tests_payments(query):
+            payment = row, block.sources[place], block.targets[place], block.amounts[place]
+            if row not in matching_payments(query, self.ids, [payment]):
+                return False
+        if query.within and block.value(row, "up_to"):  # A short page would show that a hidden row matches.
+            filed = block.transfer(row)
+            record = attrs.evolve(filed.record, source=self.ids[filed.source], target=self.ids[filed.target])
+            if not sees_row(query.within, record):
+                return False
+        return row_matches(query, block.statuses[place], partial(block.value, row))
 
 
 def _block_may_match(files: HistoryFiles, query: ListTransfers, row: int) -> bool:
@@ -272,17 +287,41 @@ def _block_may_match(files: HistoryFiles, query: ListTransfers, row: int) -> boo
     return files.reader_of(row).may_have_value_date(row, query.value_date_min, query.value_date_max)
 
 
-def _rows_of_all(files: HistoryFiles, query: ListTransfers, begin: int, end: int) -> Iterator[tuple[int, int]]:
-    """Yield the rows in the order of a page, each with the balance 0.
+def _rows_of_all(files: HistoryFiles, wanted: PageWanted, rows: range) -> Iterator[tuple[int, int] | Passed]:
+    """Yield those of these rows that may match, each with the balance 0.
 
-    Of a block that cannot match, only the last row is yielded, so that the page can end there.
+    Of a block that cannot match, only the last row is yielded, so that the page can end there. A tenant's page skips no
+    block, or its end would show which value dates others have used.
     """
-    rows = range(end - 1, begin - 1, -1) if query.newest_first else range(begin, end)
+    query = wanted.query
     while rows:
         block = files.reader_of(rows[0]).block_rows(rows[0])
         count = rows[0] - block.start + 1 if query.newest_first else block.stop - rows[0]
         of_block, rows = rows[:count], rows[count:]
-        yield from zip(of_block if _block_may_match(files, query, block.start) else of_block[-1:], repeat(0))
+        if not query.within and not _block_may_match(files, query, block.start):
+            yield of_block[-1], 0
+        elif not tests_payments(query):
+            yield from zip(of_block, repeat(0))
+        else:
+            read = files.block_of(block.start)
+            payments = zip(block, read.sources.values(), read.targets.values(), read.amounts.values(), strict=True)
+            found = [(row, 0) for row in matching_payments(query, wanted.ids, payments) if row in of_block]
+            yield from found[:: of_block.step]
+            if rows:
+                yield Passed(of_block[-1])
+
+
+def _candidates(files: HistoryFiles, wanted: PageWanted, begin: int, end: int) -> Iterator[tuple[int, int] | Passed]:
+    """Choose the quickest way to the rows that may match. Of the values, only references have an index."""
+    query, exact = wanted.query, exact_value(wanted.query)
+    rows = range(begin, end)[:: -1 if query.newest_first else 1]
+    if wanted.numbers is not None and (exact is None or exact.column != "reference"):
+        return rows_of_accounts(files, wanted.numbers, rows)
+    if exact is not None:
+        return Search(files, exact, wanted.number).rows(rows)
+    if wanted.number is None:
+        return _rows_of_all(files, wanted, rows)
+    return files.balances_of(wanted.number, begin, end, newest_first=query.newest_first)
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
@@ -293,14 +332,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         balance = yield from blocking(partial(_balance_before, files, number, end if newest_first else begin))
         balance = wanted.opening if balance is None else balance
     limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-    found: Iterator[tuple[int, int] | Passed]
-    if (exact := exact_value(query)) is not None:
-        found = Search(files, exact, number).rows(range(begin, end)[:: -1 if newest_first else 1])
-    elif number is None:
-        found = _rows_of_all(files, query, begin, end)
-    else:
-        found = files.balances_of(number, begin, end, newest_first=newest_first)
-    page = _Page(query, found, limit)
+    page = _Page(query, wanted.ids, _candidates(files, wanted, begin, end), limit)
     while not (yield from blocking(partial(page.read_some, files))):
         pass
     read = PageRead(

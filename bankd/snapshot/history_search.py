@@ -1,15 +1,20 @@
-"""Find the rows of history files that have exactly one reference, or one caller, without looking at the other rows.
+"""Find the rows of history files that have one reference, label or caller, without looking at the other rows.
 
 The search first finds the blocks that may have the value. For a reference it asks the index. Without an index it looks
 for the bytes of the value in the encoded blocks, which store texts as they are. Only these blocks are decoded.
 
 If the query also names an account, the search alternates between the blocks with the value and the rows of the account,
 and each jumps ahead to the other. So it is as fast as the rarer of the two allows.
+
+The rows of several accounts are merged from the table by account of each file (`rows_of_accounts`).
 """
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from heapq import merge
+from itertools import groupby
+from operator import itemgetter
 from typing import Final, NamedTuple, Protocol
 
 import attrs
@@ -113,7 +118,7 @@ class Search:
         block = self._files.block_of(rows[0])
         column = block.optional.get(self._wanted.column)
         values = {} if column is None else column.by_row()
-        places = [place for place, value in values.items() if value == self._wanted.value]
+        places = [place for place, value in values.items() if self._wanted.test(value, self._wanted.value)]
         found = [row for place in places if (row := block.first_row + place) in rows][:: rows.step]
         if self._account is None or not found:
             return [(row, 0) for row in found]
@@ -123,6 +128,24 @@ class Search:
     def _balances(self, account: int, rows: range) -> Iterator[tuple[int, int]]:
         first, last = sorted((rows[0], rows[-1]))
         return self._files.balances_of(account, first, last + 1, newest_first=rows.step < 0)
+
+
+def rows_of_accounts(files: Files, accounts: Sequence[int], rows: range) -> Iterator[tuple[int, int] | Passed]:
+    """Yield those of these rows that name one of the accounts, each once and with the balance 0.
+
+    `rows` may ascend or descend. The work is added to `files.blocks_read`.
+    """
+    newest_first = rows.step < 0
+    while rows and accounts:
+        reader = files.reader_of(rows[0])
+        count = _leading(rows, range(reader.first_row, reader.end_row))
+        first, last = sorted((rows[0], rows[count - 1]))
+        files.blocks_read += len(accounts)
+        of_each = [reader.balances_of(account, first, last + 1, newest_first=newest_first) for account in accounts]
+        yield from ((row, 0) for row, _ in groupby(merge(*of_each, reverse=newest_first), itemgetter(0)))
+        if count < len(rows):
+            yield Passed(rows[count - 1])
+        rows = rows[count:]
 
 
 def _leading(rows: range, within: range) -> int:

@@ -129,11 +129,12 @@ class Rpc:
                 return refusal
         return None
 
-    def needed_features(self, request: object) -> Feature:
+    def needed_features(self, request: Any) -> Feature:
         """Return what a node must announce to be sent this request."""
         needed = self.feature
         for feature, names in self.later_fields.items():
-            if any(value and value != _ONLY_TRANSFERS for value in [getattr(request, name) for name in names.split()]):
+            fields = attrs.fields_dict(type(request))
+            if any(getattr(request, name) not in (fields[name].default, _ONLY_TRANSFERS) for name in names.split()):
                 needed |= feature
         return needed
 
@@ -306,13 +307,20 @@ _ROWS: Final = (
             "caller": reads.value_of("caller"),
             "value_date_min": reads.value_of("value_date"),
             "value_date_max": reads.value_of("value_date"),
+            "labels": reads.value_of("labels"),
+            "amount_min": reads.check_amount_bound,
+            "amount_max": reads.check_amount_bound,
+            "prefix": reads.check_prefix,
         },
         complete=reads.complete_list_transfers,
         answer_bytes=_page_of(TRANSFER_BYTES),
         feature=Feature.HISTORY,
-        later_fields={Feature.TRANSACTIONS: "kinds reference caller value_date_min value_date_max"},
+        later_fields={
+            Feature.TRANSACTIONS: "kinds reference caller value_date_min value_date_max",
+            Feature.SEARCH: "labels amount_min amount_max prefix",
+        },
         tenant_fields="account since_ns until_ns until_index statuses text newest_first limit position mark "
-        "kinds reference value_date_min value_date_max caller within",
+        "kinds reference value_date_min value_date_max caller labels amount_min amount_max prefix within",
     ),
     Rpc(
         Method.LIST_CHANGES,

@@ -72,6 +72,7 @@ class Feature(IntFlag):
     # released program has all of it or none. It takes four bits because clients of 0.2.0 test them one by one.
     TRANSACTIONS = 64 | 128 | 256 | 512
     TURNOVER = 1024  # the call GetTurnover
+    SEARCH = 2048  # ListTransfers by labels, amounts and a prefix
 
 
 NO_FEATURES: Final = Feature(0)
@@ -89,5 +90,5 @@ def features_of(version_max: int) -> int:
     if version_max < MEMOS_SINCE:
         return 0
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
-    features |= Feature.TURNOVER if version_max >= PERIODS_SINCE else 0
+    features |= Feature.TURNOVER | Feature.SEARCH if version_max >= PERIODS_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

@@ -109,7 +109,8 @@ def _checksum(query: ListTransfers) -> str:
         query.text,
     )
     later = [",".join(query.kinds), query.reference, query.value_date_min, query.value_date_max]
-    later += [query.caller] if query.caller else []
+    later += [query.caller] if query.caller or query.is_search else []
+    later += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix] if query.is_search else []
     # Without the later conditions, a token is the one that older nodes make and expect.
     named = (*conditions, *later) if any(later) else conditions
     return f"{crc32(chr(0).join(map(str, named)).encode()):08x}"

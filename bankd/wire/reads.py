@@ -11,6 +11,7 @@ import attrs
 from bankd.core.columns import STORED
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListChanges, ListTransfers, Query
 from bankd.core.ledger.validation import (
+    AMOUNT_OUT_OF_RANGE,
     texts_well_formed,
     validate_account_id,
     validate_time,
@@ -20,6 +21,7 @@ from bankd.core.ledger.validation import (
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import (
+    BALANCE_MAX,
     ID_BYTES_MAX,
     LINEARIZABLE,
     MEMO_BYTES_MAX,
@@ -72,6 +74,9 @@ def needed_mode(asked: ReadMode, at_index: int, is_slow: bool) -> ReadMode:
 
 
 def complete_list_transfers(query: ListTransfers, request: ledger_pb2.ListTransfersRequest) -> Read | Refusal:
+    if query.amount_max is not None and (query.amount_min or 0) > query.amount_max:
+        message = f"amount_min ({query.amount_min}) must not be above amount_max ({query.amount_max})"
+        return Refusal(Code.INVALID_ARGUMENT, AMOUNT_OUT_OF_RANGE, message)
     query = attrs.evolve(query, statuses=tuple(sorted(set(query.statuses))), kinds=_sorted_kinds(query.kinds))
     token = join_suffix(request.page_token, request.page_token_suffix)
     if not token:
@@ -137,6 +142,13 @@ def check_prefix(name: str, prefix: str) -> Refusal | None:
         return None
     message = f"{name} must be at most {ID_BYTES_MAX} bytes without control characters, as an account id"
     return Refusal(Code.INVALID_ARGUMENT, "PREFIX_INVALID", message)
+
+
+def check_amount_bound(name: str, amount: int | None) -> Refusal | None:
+    if amount is None or 0 <= amount <= BALANCE_MAX:
+        return None
+    message = f"{name} must be 0 to {BALANCE_MAX} minor units: an amount has no sign, whichever account paid it"
+    return Refusal(Code.INVALID_ARGUMENT, AMOUNT_OUT_OF_RANGE, message, metadata={"limit": str(BALANCE_MAX)})
 
 
 def check_tx_id(_name: str, tx_id: str) -> Refusal | None:

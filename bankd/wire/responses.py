@@ -324,6 +324,7 @@ def encode_transfers_page(request: Request, page: TransfersPage, index: LogIndex
         index=index if query.position is None else query.position.index,
         age_ms=age_ms,
         balance=page.balance,
+        searched=query.is_search,
     ).SerializeToString()
 
 

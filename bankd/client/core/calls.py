@@ -212,7 +212,7 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
-    """Build the call. `conditions` holds the caller's unchecked values, but for times, dates and kinds."""
+    """Build the call. `conditions` holds the caller's unchecked values, but for times, dates, kinds and labels."""
     query = attrs.evolve(
         conditions,
         account=_account_or_any(conditions.account),
@@ -222,6 +222,9 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         limit=_limit(conditions.limit, "transfers"),
         reference=text("reference", conditions.reference),
         caller=text("caller", conditions.caller),
+        amount_min=None if conditions.amount_min is None else money("amount_min", conditions.amount_min),
+        amount_max=None if conditions.amount_max is None else money("amount_max", conditions.amount_max),
+        prefix=text("prefix", conditions.prefix),
     )
 
     def decode(body: bytes) -> TransfersPage:

@@ -19,7 +19,7 @@ import attrs
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.queries import Boundary, ChangePosition, ListTransfers, Moment
 from bankd.core.ledger.state.blocks import StateHead
-from bankd.types import LogIndex
+from bankd.types import AccountId, LogIndex
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
 REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
@@ -130,6 +130,9 @@ class PageWanted:
     wants_balance: bool  # the first page: also what the account held where it begins
     after: ChangePosition | None = None  # for a page of changes: it begins behind this position
     openings: int = 0  # how many changes of the entry at this position are no transfers; they come first
+    numbers: tuple[int, ...] | None = None  # of the accounts with the query's prefix, if they are few
+    # The ids of all accounts, by number. This is the ledger's own list: those that files name never change.
+    ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
 
 
 @attrs.frozen(eq=False)

@@ -191,7 +191,20 @@ class ListTransfers:
     value_date_min: str = ""  # with either, only rows that have a value date
     value_date_max: str = ""
     caller: str = ""  # only rows that the caller of this name sent
+    labels: str = ""  # only rows that have all of these, packed (`core.labels`)
+    amount_min: int | None = None
+    amount_max: int | None = None
+    prefix: str = ""  # only rows of the accounts whose ids begin with this
     within: tuple[str, ...] = ()
+
+    @property
+    def has_amounts(self) -> bool:
+        return self.amount_min is not None or self.amount_max is not None
+
+    @property
+    def is_search(self) -> bool:
+        """Whether it has a condition on labels, amounts or a prefix, which programs up to version 0.2.0 ignore."""
+        return bool(self.labels or self.has_amounts or self.prefix)
 
 
 @attrs.frozen(order=True)

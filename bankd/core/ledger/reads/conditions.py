@@ -3,15 +3,18 @@
 The account and the times of a query are not tested here: they choose which rows are read at all.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache
+from operator import contains, eq
 from typing import Any, NamedTuple
 
 from bankd.core.columns import SEARCHED
-from bankd.core.ledger.queries import ListTransfers
-from bankd.types import PAYMENT_KINDS, LegKind, Reason
+from bankd.core.labels import PAIR_END, has_labels
+from bankd.core.ledger.queries import ListTransfers, selected_prefixes
+from bankd.types import BALANCE_MAX, PAYMENT_KINDS, AccountId, LegKind, Reason
 
 ValueOf = Callable[[str], Any]  # returns the value of one row in the column with this name, or None if it has none
+Payment = tuple[int, int, int, int]  # a row, the numbers of its source and its target, and its amount
 
 
 class ExactValue(NamedTuple):
@@ -19,22 +22,47 @@ class ExactValue(NamedTuple):
 
     column: str
     value: str
+    test: Callable[[str, str], bool] = eq  # given a row's value and `value`, says whether the row may match
 
 
 def exact_value(query: ListTransfers) -> ExactValue | None:
-    """Return the value to search for, if the query names one. A reference is usually rarer than a caller.
+    """Return the value to search for, if the query names one. A reference is usually the rarest, then a label.
 
-    A tenant's query reads the rows of its account instead, or the ends of its pages would show where others have it.
+    A tenant's query reads the rows of its accounts instead, or the ends of its pages would show where others have it.
     """
     if query.within:
         return None
     if query.reference:
         return ExactValue("reference", query.reference)
+    if query.labels:
+        return ExactValue("labels", max(query.labels.split(PAIR_END), key=len), contains)
     return ExactValue("caller", query.caller) if query.caller else None
 
 
+def tests_payments(query: ListTransfers) -> bool:
+    """Whether `matching_payments` can leave out a row."""
+    return bool(query.prefix) or query.has_amounts
+
+
+def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: Iterable[Payment]) -> Iterator[int]:
+    """Yield the rows that meet the conditions on the amount and the prefix. `ids` has the accounts by number.
+
+    The number 0 stands for an account that did not exist, which has no rows.
+    """
+    least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
+    if not query.prefix:
+        return (row for row, _, _, amount in payments if least <= amount <= most)
+    prefixes = selected_prefixes(query.prefix, query.within)
+    return (
+        row
+        for row, source, target, amount in payments
+        if least <= amount <= most
+        and ((source and ids[source].startswith(prefixes)) or (target and ids[target].startswith(prefixes)))
+    )
+
+
 def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
-    """Whether a row with this status byte and these values meets all conditions."""
+    """Whether a row with this status byte and these values meets the conditions on them."""
     return (not query.statuses or reason in reasons_of(query.statuses)) and values_match(query, value_of)
 
 
@@ -52,6 +80,7 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
         or query.text
         or query.reference
         or query.caller
+        or query.labels
         or query.value_date_min
         or query.value_date_max
     )
@@ -63,6 +92,8 @@ def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
     if query.reference and value_of("reference") != query.reference:
         return False
     if query.caller and value_of("caller") != query.caller:
+        return False
+    if query.labels and not has_labels(value_of("labels") or "", query.labels):
         return False
     if query.value_date_min or query.value_date_max:
         day = value_of("value_date")  # these texts sort as their days do

@@ -8,25 +8,46 @@ node that has applied as much as the first one can answer the next page.
 
 Transfers that have left the memory are read by the driver (`PageWanted`). A page has rows from memory or from files,
 never from both. So it may be short, and the next one begins with the first row in memory, or ends before it.
+
+The rows of a prefix are merged from the index by account, if few accounts have the prefix. Otherwise all rows are read.
 """
 
 from collections.abc import Iterable, Sequence
 from functools import partial
-from itertools import count, islice
+from heapq import merge
+from itertools import count, groupby, islice
 from typing import Final
 
 import attrs
 
 from bankd.core.ledger.filed import PageRead, PageWanted
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListChanges, ListTransfers, NotFound, Position, TransfersPage
-from bankd.core.ledger.reads.conditions import exact_value, reasons_of, tests_values, values_match
+from bankd.core.ledger.queries import (
+    PAGE_RECORDS_MAX,
+    ListChanges,
+    ListTransfers,
+    NotFound,
+    Position,
+    TransfersPage,
+    selected_prefixes,
+)
+from bankd.core.ledger.reads.conditions import (
+    exact_value,
+    matching_payments,
+    reasons_of,
+    tests_payments,
+    tests_values,
+    values_match,
+)
+from bankd.core.ledger.reads.within import sees_row
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import LogIndex
+from bankd.types import OPENING_ACCOUNT, LogIndex
 
 ROWS_READ_MAX: Final = 100_000  # for one page
 VALUES_READ_MAX: Final = 5_000  # the same if optional columns are compared, which takes twenty times as long
+PAYMENTS_READ_MAX: Final = 20_000  # the same if amounts and the ids of accounts are compared
+MERGED_ACCOUNTS_MAX: Final = 500  # To look up more accounts in a history file takes longer than to read its rows.
 
 
 @attrs.define(eq=False)
@@ -40,7 +61,17 @@ class History:
     def prepare(self, query: ListTransfers | ListChanges) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
         number = None if query.account is None else self._accounts.numbers.get(query.account)
+        if number is None and isinstance(query, ListTransfers) and query.prefix:
+            return self._accounts.prepare_page() and (self._merged(query) is None or self._index.index_rows())
         return number is None or self._index.catch_up(number)
+
+    def _merged(self, query: ListTransfers) -> tuple[int, ...] | None:
+        """Return the numbers of the accounts with the query's prefix, or None if their rows are not to be merged."""
+        if not query.prefix or query.account is not None:
+            return None
+        ids = self._accounts.ids_with(selected_prefixes(query.prefix, query.within))
+        first = list(islice((id_ for id_ in ids if id_ != OPENING_ACCOUNT), MERGED_ACCOUNTS_MAX + 1))
+        return None if len(first) > MERGED_ACCOUNTS_MAX else tuple([self._accounts.numbers[id_] for id_ in first])
 
     def forget(self, end: int) -> None:
         """The transfers are about to forget the rows before row `end`."""
@@ -80,7 +111,9 @@ class History:
         """`earlier`: the position that the caller has sent; None: this is the first page."""
         has_balance = number is not None and earlier is None and self._was_open(query, number)
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
-        return PageWanted(query, number, begin, end, opening, has_balance)
+        return PageWanted(
+            query, number, begin, end, opening, has_balance, numbers=self._merged(query), ids=self._accounts.ids
+        )
 
     def filed_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
         """Return the page that the driver has read from history files."""
@@ -126,19 +159,24 @@ class History:
 
         A row whose values were compared counts as many, because it takes as long.
 
-        A reference or a caller is searched for in its column, unless the account has so few rows that all can be read.
+        A reference, a label or a caller is searched for in its column, unless the accounts have so few rows that all
+        can be read.
         """
         limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-        by_values = tests_values(query, self._transfers.columns)
+        by_values = tests_values(query, self._transfers.columns) or tests_payments(query)
         reads_max = VALUES_READ_MAX if by_values else ROWS_READ_MAX if query.statuses else limit
         all_rows = range(end - 1, begin - 1, -1) if query.newest_first else range(begin, end)
+        numbers = self._merged(query) if number is None else (number,)
         rows: Sequence[int] = all_rows[: reads_max + 1]
-        if number is not None:
-            rows = self._index.rows_between(number, begin, end, reads_max + 1, newest_first=query.newest_first)
+        if numbers is not None:
+            rows = self._rows_of(numbers, begin, end, reads_max + 1, newest_first=query.newest_first)
         exact, searched = exact_value(query), range(0)
-        if exact is not None and (number is None or len(rows) > reads_max):
+        if exact is not None and (numbers is None or len(rows) > reads_max):
             searched = all_rows[:ROWS_READ_MAX]
             rows = list(islice(self._transfers.rows_with(*exact, searched), reads_max + 1))
+        elif numbers is None and tests_payments(query):
+            searched = all_rows[:PAYMENTS_READ_MAX]
+            rows = list(islice(self._matching_payments(query, searched), reads_max + 1))
         reads = count()
         read: Iterable[int] = (row for row, _read in zip(rows[:reads_max], reads, strict=False))
         if searched and number is not None:
@@ -155,11 +193,27 @@ class History:
             return found, None, rows_read
         return found[:limit], last if query.newest_first else last + 1, rows_read
 
+    def _rows_of(
+        self, numbers: Sequence[int], begin: int, end: int, limit: int, *, newest_first: bool
+    ) -> Sequence[int]:
+        """Return the first `limit` rows of these accounts, in the order of a page."""
+        of_each = [self._index.rows_between(number, begin, end, limit, newest_first=newest_first) for number in numbers]
+        if len(of_each) == 1:
+            return of_each[0]
+        return [row for row, _ in islice(groupby(merge(*of_each, reverse=newest_first)), limit)]
+
+    def _matching_payments(self, query: ListTransfers, rows: Iterable[int]) -> Iterable[int]:
+        return matching_payments(query, self._accounts.ids, self._transfers.payments_in(rows))
+
     def _matching(self, query: ListTransfers, rows: Iterable[int], *, by_values: bool) -> Iterable[int]:
+        if tests_payments(query):
+            rows = self._matching_payments(query, rows)
         if query.statuses:
             rows = self._transfers.with_status(rows, reasons_of(query.statuses))
         if by_values:
             rows = (row for row in rows if values_match(query, partial(self._transfers.value, row)))
+        if query.within and "up_to" in self._transfers.columns:  # A short page would show that a hidden row matches.
+            rows = (row for row in rows if sees_row(query.within, self._transfers.record_at(row)))
         return rows
 
     def _balances(self, number: int, rows: Sequence[int], *, newest_first: bool) -> tuple[int, ...]:

@@ -43,10 +43,11 @@ class AccountIndex:
     def catch_up(self, number: int) -> bool:
         """Do one step to bring the index up to date for this account. Return whether nothing is left to do."""
         stores_max = STEP_ROWS // BALANCE_EVERY
-        return self._index_rows(len(self._transfers)) and self._store_balances(number, stores_max) <= stores_max
+        return self.index_rows() and self._store_balances(number, stores_max) <= stores_max
 
-    def _index_rows(self, goal: int) -> bool:
-        """Index some of the rows before row `goal`. Return whether none is left."""
+    def index_rows(self) -> bool:
+        """Index some of the new rows, which is all that `rows_between` needs. Return whether none is left."""
+        goal = len(self._transfers)
         self.rows = max(self.rows, self._transfers.first_row)
         end = max(self.rows, min(self.rows + STEP_ROWS, goal))
         self._rows_of += [None] * (len(self._accounts.ids) - len(self._rows_of))

@@ -17,7 +17,7 @@ Columns of numbers are arrays, so numpy can work on them in place. An account ta
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, takewhile
 from operator import methodcaller
 from typing import TYPE_CHECKING, Final
@@ -290,10 +290,7 @@ class Accounts:
         while not self.prepare_page():
             pass
         limit, found = min(max(query.limit, 1), PAGE_RECORDS_MAX), list[int]()
-        ids = chain.from_iterable(
-            takewhile(methodcaller("startswith", prefix), self._sorted_ids.after(query.after, prefix))
-            for prefix in selected_prefixes(query.prefix, query.within)
-        )
+        ids = self.ids_with(selected_prefixes(query.prefix, query.within), query.after)
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]
             if number >= count or not (has_labels(self.settings.labels[number], query.labels) and is_wanted(number)):
@@ -304,6 +301,12 @@ class Accounts:
             else:
                 found.append(number)
         return found, ""
+
+    def ids_with(self, prefixes: tuple[str, ...], after: str = "") -> Iterator[AccountId]:
+        """Yield the ids after `after` that begin with one of these sorted prefixes. `prepare_page` must be done."""
+        return chain.from_iterable(
+            takewhile(methodcaller("startswith", prefix), self._sorted_ids.after(after, prefix)) for prefix in prefixes
+        )
 
     def record(self, number: int, balance: int, time_ns: TimeNs) -> AccountRecord:
         """Return an account with a balance that it has, or had. `time_ns` is that of the last entry."""

@@ -2,8 +2,10 @@
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping, MutableSequence
+from collections.abc import Callable, Iterator, Mapping, MutableSequence
 from functools import lru_cache
+from itertools import compress, repeat
+from operator import eq
 from typing import Any, Final
 
 from bankd.core.columns import Column, Kind
@@ -40,22 +42,14 @@ class SparseColumn:
         found = range(bisect_left(self.rows, begin), bisect_left(self.rows, end))
         return {self.rows[place] - begin: self.values[place] for place in found}
 
-    def rows_with(self, value: Any, rows: range) -> Iterator[int]:
-        """Yield those of these rows that have this value. They may ascend or descend, and none may be forgotten.
+    def rows_with(self, value: Any, rows: range, test: Callable[[Any, Any], bool] = eq) -> Iterator[int]:
+        """Yield those of these rows for which `test(their value, value)` holds. None of them may be forgotten.
 
-        `list.index` compares the values, which takes a fiftieth of the time of asking for each row.
+        They may ascend or descend. With a test from `operator`, no Python code runs for a row that fails it.
         """
         ascending = rows[:: rows.step]
-        begin, end = bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop)
-        places, values, found = range(begin, end)[:: rows.step], self.values[begin:end], -1
-        if rows.step < 0:
-            values.reverse()
-        while True:
-            try:
-                found = values.index(value, found + 1)
-            except ValueError:  # no other row has it
-                return
-            yield self.rows[places[found]]
+        places = slice(bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop))
+        return compress(self.rows[places][:: rows.step], map(test, self.values[places][:: rows.step], repeat(value)))
 
     def forget(self, end: int) -> None:
         """Forget the values before row `end`."""

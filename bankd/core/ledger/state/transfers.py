@@ -23,7 +23,7 @@ Limits: a column can name 2**32 accounts.
 
 from array import array
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import chain
 from operator import countOf
 from typing import Any, Final
@@ -470,9 +470,14 @@ class Transfers:
         ]
         return sum(changes)
 
-    def rows_with(self, name: str, value: Any, rows: range) -> Iterator[int]:
-        """Yield those of these rows that have this value in an optional column. They may ascend or descend."""
-        return self._optional[name].rows_with(value, rows) if name in self._optional else iter(())
+    def payments_in(self, rows: Iterable[int]) -> Iterator[tuple[int, int, int, int]]:
+        """Yield each row with the numbers of its source and its target, and with its amount."""
+        base, sources, targets, amounts = self.index.base, self._sources, self._targets, self._amounts
+        return ((row, sources[row - base], targets[row - base], amounts[row - base]) for row in rows)
+
+    def rows_with(self, name: str, value: Any, test: Callable[[Any, Any], bool], rows: range) -> Iterator[int]:
+        """Yield those of these rows whose value in an optional column passes a test (`SparseColumn.rows_with`)."""
+        return self._optional[name].rows_with(value, rows, test) if name in self._optional else iter(())
 
     def with_status(self, rows: Iterable[int], wanted: Collection[int]) -> Iterator[int]:
         """Yield the rows that have one of these status bytes."""
