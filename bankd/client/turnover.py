@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, date, datetime, timedelta, tzinfo
-from typing import Literal, Protocol
+from typing import Final, Literal, Protocol
 
 import attrs
 
@@ -10,7 +10,7 @@ from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import moment, one_of, read_mode, start_of_day, text, time_zone, whole
 from bankd.client.operations import Client, run
-from bankd.client.result_parts import currency_json, rfc3339, without_none
+from bankd.client.result_parts import currency_json, fast_maker, rfc3339, without_none
 from bankd.client.statements import Period, is_utc, local_time, period_of
 from bankd.core.ledger import queries
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, GetTurnover, TurnoverPage
@@ -62,6 +62,9 @@ class TurnoverLine:
                 "days": {day.isoformat(): str(change) for day, change in self.days.items()} or None,
             }
         )
+
+
+_new_line: Final = fast_maker(TurnoverLine)
 
 
 @json_result
@@ -269,8 +272,6 @@ def _positive(name: str, given: IntLike) -> int:
 
 def _line(line: queries.TurnoverLine, days: list[date]) -> TurnoverLine:
     changes = line.changes or (line.credits - line.debits,)  # a period of one day is not split
-    return TurnoverLine(
-        *(line.name, line.currency.code, line.currency.exponent),
-        *(line.opening_balance, line.debits, line.credits, line.count, line.closing_balance, line.accounts),
-        days={day: change for day, change in zip(days, changes, strict=False) if change},
-    )
+    by_day = {day: change for day, change in zip(days, changes, strict=False) if change} if days else {}
+    figures = (line.opening_balance, line.debits, line.credits, line.count, line.closing_balance, line.accounts)
+    return _new_line(line.name, line.currency.code, line.currency.exponent, *figures, by_day)

@@ -4,9 +4,9 @@ These are the rows that were recorded in it. By value date, others count too, bu
 blocks may have such dates. So a month of a long history reads little more than that month. No row becomes an object.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import accumulate, islice
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -15,11 +15,9 @@ from bankd.core.days import day_number
 from bankd.core.ledger.filed import Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.filed_balances import BLOCKS_STEP, joined
-from bankd.storage.history.columns import Bitmap, RepeatedTexts
+from bankd.storage.history.columns import Bitmap, Numbers, RepeatedTexts
 from bankd.storage.history.format import HistoryBlock, SparseColumn
 from bankd.storage.history.reader import HistoryReader
-
-_NO_NUMBERS: Final = np.zeros(0, np.int64)
 
 
 def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, end: int) -> PaymentsRead:
@@ -47,28 +45,34 @@ def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int)
     amounts[offsets[-2] + stop - blocks[-1].first_row :] = 0
     shifts = [offset - block.first_row for offset, block in zip(offsets, blocks, strict=False)]
     run_counts = [len(block.first_rows) for block in blocks]
-    dated = [
-        _value_dates(block.optional["value_date"], offset)
+    dated = {
+        offset: block.optional["value_date"]
         for offset, block in zip(offsets, blocks, strict=False)
         if wanted.by_value_date and "value_date" in block.optional
-    ]
+    }
     columns: dict[str, Any] = {
         "sources": joined([block.sources for block in blocks]),
         "targets": joined([block.targets for block in blocks]),
         "amounts": amounts,
         "first_rows": joined([block.first_rows for block in blocks]) + np.repeat(shifts, run_counts),
         "times": joined([block.times for block in blocks], np.uint64),
-        "dated_rows": np.concatenate([_NO_NUMBERS, *[rows for rows, _ in dated]]),
-        "days": np.concatenate([_NO_NUMBERS, *[days for _, days in dated]]),
+        **(_value_dates(dated) if dated else {}),
     }
     return Payments(statuses=b"".join([block.statuses for block in blocks]), **columns)
 
 
-def _value_dates(column: SparseColumn, offset: int) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64]]:
-    """Return the rows of a block that have a value date, counted from `offset`, and their days."""
-    rows, dates = column.places, column.values
-    assert isinstance(rows, Bitmap), "value dates are a numbered column"
-    assert isinstance(dates, RepeatedTexts), "value dates are texts"
-    bits = np.unpackbits(np.frombuffer(rows.bits.to_bytes(ROWS_MAX // 8, "little"), np.uint8), bitorder="little")
-    days = np.array(list(map(day_number, dates.distinct.values())), np.int64)
-    return np.flatnonzero(bits) + offset, days[joined([dates.places])]
+def _value_dates(columns: Mapping[int, SparseColumn]) -> dict[str, npt.NDArray[Any]]:
+    """Return the `dated_rows` and their `days`. `columns` has the value dates of blocks, by the offset of each."""
+    bits, days, places, first_days = 0, list[int](), list[Numbers](), list[int]()
+    for offset, column in columns.items():
+        assert isinstance(column.places, Bitmap), "value dates are a numbered column"
+        assert isinstance(column.values, RepeatedTexts), "value dates are texts"
+        bits |= column.places.bits << offset
+        places.append(column.values.places)
+        first_days.append(len(days))
+        days += map(day_number, column.values.distinct.values())
+    is_dated = np.unpackbits(
+        np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8), bitorder="little"
+    )
+    day_of_row = joined(places) + np.repeat(first_days, list(map(len, places)))
+    return {"dated_rows": np.flatnonzero(is_dated), "days": np.array(days)[day_of_row]}

@@ -126,8 +126,6 @@ def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Map
         return Conversion(dict, lambda pairs: tuple(sorted(pairs.items())))
     if kind is int and field.type == field.TYPE_STRING:
         return Conversion(lambda number: "" if number == default else str(number), partial(_read_decimal, default))
-    if kind == tuple[int, ...] and field.type == field.TYPE_STRING:
-        return Conversion(partial(map, str), lambda items: tuple([_read_decimal(None, one) for one in items]))
     if not field.is_repeated:
         return _of_message(kind, inner, by_hand)
     write, read = _of_message(next(iter(get_args(kind)), None), inner, by_hand)

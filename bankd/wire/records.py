@@ -1,13 +1,15 @@
 """Encode and decode the messages for what the ledger has recorded: rows of the history, holds and accounts."""
 
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
 
 from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord, available
+from bankd.core.ledger.queries import TurnoverLine
+from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import (
     DEFAULT_CURRENCY,
@@ -23,7 +25,7 @@ from bankd.types import (
     TransferStatus,
     TxId,
 )
-from bankd.wire.by_name import Conversion
+from bankd.wire.by_name import Conversion, to_message, to_value
 from bankd.wire.protobuf import known
 from bankd.wire.transactions import decode_reason, decode_use, message_fields, packed_values, use_message
 
@@ -209,6 +211,46 @@ def decode_hold(hold: ledger_pb2.Hold) -> HoldRecord:
     )
 
 
+def turnover_message(line: TurnoverLine) -> ledger_pb2.TurnoverLine:
+    """A report has a line for each account, and converting by name would take twice as long."""
+    return ledger_pb2.TurnoverLine(
+        name=line.name,
+        currency=_currency_message(line.currency),
+        opening_balance=str(line.opening_balance),
+        debits=str(line.debits),
+        credits=str(line.credits),
+        count=line.count,
+        closing_balance=str(line.closing_balance),
+        accounts=line.accounts,
+        changes=map(str, line.changes) if line.changes else None,
+    )
+
+
+def decode_turnover(line: ledger_pb2.TurnoverLine) -> TurnoverLine:
+    currency, changes = _currency_in(line.currency.SerializeToString()), line.changes
+    try:
+        figures = (
+            int(line.opening_balance),
+            int(line.debits),
+            int(line.credits),
+            line.count,
+            int(line.closing_balance),
+        )
+        return TurnoverLine(line.name, currency, *figures, line.accounts, tuple(map(int, changes)) if changes else ())
+    except ValueError:
+        raise ProtocolError("a sum that is not a number") from None
+
+
+@lru_cache
+def _currency_message(currency: Currency) -> ledger_pb2.Currency:
+    return to_message(ledger_pb2.Currency, currency)
+
+
+@lru_cache
+def _currency_in(message: bytes) -> Currency:
+    return to_value(Currency, ledger_pb2.Currency.FromString(message))
+
+
 # These messages are inside others, and are not converted by name.
 RECORDS: Final[Mapping[type, Conversion]] = {
     bank_pb2.AccountId: Conversion(lambda account: bank_pb2.AccountId(id=account), attrgetter("id")),
@@ -216,4 +258,5 @@ RECORDS: Final[Mapping[type, Conversion]] = {
     ledger_pb2.Account: Conversion(account_message, decode_account),
     ledger_pb2.Transfer: Conversion(partial(row_message, balance=None), decode_row),
     ledger_pb2.Hold: Conversion(hold_message, decode_hold),
+    ledger_pb2.TurnoverLine: Conversion(turnover_message, decode_turnover),
 }

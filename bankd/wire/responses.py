@@ -187,7 +187,7 @@ def encode_sums(request: Request, found: SumsFound, index: LogIndex, _age_ms: in
 
 def encode_turnover(request: Request, page: TurnoverPage, _index: LogIndex, _age_ms: int) -> bytes | Refusal:
     refusal = TOO_MANY_CHANGES if page.is_too_large else _not_applied(request, LogIndex(page.index))
-    return refusal or to_message(ledger_pb2.GetTurnoverResponse, page).SerializeToString()
+    return refusal or RPCS[Method.GET_TURNOVER].answers.to_message(page).SerializeToString()
 
 
 def encode_account_created(_request: Request, created: AccountCreated, *_state: int) -> bytes:

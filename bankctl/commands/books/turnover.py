@@ -25,6 +25,7 @@ FIGURES: Final = (
 CURRENCY: Final = (Column("currency", WORD, in_table=False), Column("exponent", SMALL_INT, in_table=False))
 ACCOUNTS: Final = (Column("account", EXACT_TEXT), *FIGURES, *CURRENCY)
 TOTALS: Final = (*FIGURES, Column("accounts", INT), *CURRENCY)
+KEYS: Final = {column.key for column in (*ACCOUNTS, *TOTALS)}
 HEAD: Final = (
     *(Column("since", TIME), Column("until", TIME), Column("timezone", WORD), Column("by", WORD)),
     *(Column("index", INT), Column("provisional", YES_NO), Column("closed", YES_NO)),
@@ -81,7 +82,7 @@ def turnover(
 
 
 def row_of(line: TurnoverLine) -> Row:
-    return {column.key: getattr(line, column.key) for column in (*ACCOUNTS, *TOTALS)}
+    return {key: getattr(line, key) for key in KEYS}
 
 
 def total_in_words(row: Row) -> str:

@@ -317,7 +317,7 @@ class SumsFound:
     provisional: bool = False  # `at_ns` has not come yet
 
 
-@attrs.frozen
+@frozen
 class TurnoverLine:
     """The figures of an account, or of several with one currency. All amounts may pass 64 bits."""
 

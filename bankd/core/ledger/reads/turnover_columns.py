@@ -83,8 +83,9 @@ class TurnoverColumns:
 
         dated_back, dated_ahead = (counted == 0) & (recorded > 0), (counted > 0) & (recorded == 0)
         for rows, sign in ((has_moved & dated_back, 1), (has_moved & dated_ahead, -1)):
-            self._corrections.add(sources[rows], amounts[rows], -sign)
-            self._corrections.add(targets[rows], amounts[rows], sign)
+            if rows.any():
+                self._corrections.add(sources[rows], amounts[rows], -sign)
+                self._corrections.add(targets[rows], amounts[rows], sign)
 
         rows = has_moved & (counted > 0) & (counted <= self._parts)
         amounts, parts = amounts[rows], counted[rows] - 1
