@@ -10,6 +10,7 @@ import pytest
 
 from bankd.client import SyncBankClient
 from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.ledger.queries import GetTurnover
 from bankd.core.ledger.reads import past_balances, turnover, turnover_columns
 from bankd.errors import AccountNotFound
 from bankd.snapshot import filed_payments
@@ -208,3 +209,15 @@ def test_rows_may_come_and_leave_the_memory_while_a_turnover_is_made():
             found.append(bank.turnover(since=day(10), until=day(28)))
     assert books.ledger.applied_index > found[0].index == found[1].index
     assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("steps", [6, 7, 8])
+def test_a_turnover_goes_on_in_the_middle_of_a_block_when_its_rows_have_left_the_memory(steps):
+    books = RandomBooks(5, file_rows=0, rows_of_entry=4)
+    expected = RandomBooks(5, file_rows=0, rows_of_entry=4).ledger.read(GetTurnover())
+    query = GetTurnover()
+    for _ in range(steps):
+        books.ledger.prepare(query)
+    books.ledger.files.file_rows, books.filed = 16, True
+    books.add()
+    assert books.ledger.read(query) == expected
