@@ -1,26 +1,20 @@
 """Translate the calls of a plan into the requests that nodes receive."""
 
-from typing import Final, assert_never
+from typing import assert_never
 
 import attrs
 
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransfers
-from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE, PERIODS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_FIRST, PERIODS_SINCE
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit, first_version_with
+from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit
 from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.methods import Method
 from bankd.wire.peers.origins import encode_origin
 from bankd.wire.transactions import transactions_request
-
-# The questions and kinds of rows that came after transactions, with their cluster versions.
-LATER_WORDS: Final = {
-    **dict.fromkeys(("hold", "holds", "capture", "release", "expire"), HOLDS_SINCE),
-    **dict.fromkeys(("periods", "close_period"), PERIODS_SINCE),
-}
 
 
 def resolved(request: Request, seen_index: LogIndex) -> Request:
@@ -31,13 +25,12 @@ def resolved(request: Request, seen_index: LogIndex) -> Request:
 
 
 def version_needed(request: Request) -> int:
-    """Return the cluster version that a node's program must read. Real clients learn it from the node's Hello."""
-    if isinstance(request, Submit):
-        return max(map(first_version_with, request.transactions))
-    if isinstance(request, Ask):
-        words = [request.question, *request.values.get("kinds", "").split(",")]
-        return max(LATER_WORDS.get(word, TRANSACTIONS_SINCE) for word in words)
-    return TRANSACTIONS_SINCE if isinstance(request, Move) and request.currencies else CLUSTER_VERSION_FIRST
+    """Return the cluster version that a node's program must read. Real clients learn it from the node's Hello.
+
+    They take a node to have all that came with versions 7 to 9, or none of it.
+    """
+    is_later = isinstance(request, Submit | Ask) or (isinstance(request, Move) and request.currencies)
+    return PERIODS_SINCE if is_later else CLUSTER_VERSION_FIRST
 
 
 def origin_of(request: Request) -> bytes:

@@ -18,7 +18,6 @@ import attrs
 
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.velocity import DIRECTIONS, PERIODS, Limit, pack_limits
-from bankd.core.versions import HOLDS_SINCE
 from bankd.simulator.world.clocks import DAY_NS, EPOCH_NS, MS, S
 from bankd.simulator.world.draw.transactions import AMOUNTS, CLIENTS, Teller, draw_moments, given, make_leg
 from bankd.simulator.world.plans.plan import (
@@ -95,7 +94,6 @@ def with_holds(plan: Plan, count_max: int | None) -> Plan:
         clients=clients,
         operations=tuple(sorted((one for one in operations if one.at_ns < safety_ns), key=lambda one: one.at_ns)),
         traits=tuple(attrs.evolve(its, wall_offset_ns=its.wall_offset_ns + shift_ns) for its in plan.traits),
-        old_version=HOLDS_SINCE - 1,
         idle_ns=idle_ns,
     )
 

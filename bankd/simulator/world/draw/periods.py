@@ -13,7 +13,6 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import Leg, Transaction
-from bankd.core.versions import PERIODS_SINCE
 from bankd.simulator.reference.limits import day_over_ns
 from bankd.simulator.world.clocks import EPOCH_NS, MS, S
 from bankd.simulator.world.draw.holds import has_holds
@@ -55,7 +54,6 @@ def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
         clients=plan.clients + CLIENTS,
         operations=tuple(sorted(operations, key=lambda one: one.at_ns)),
         traits=tuple(attrs.evolve(its, wall_offset_ns=its.wall_offset_ns + shift_ns) for its in traits),
-        old_version=stream.pick((plan.old_version, PERIODS_SINCE - 1, PERIODS_SINCE - 1)),
     )
 
 
