@@ -15,7 +15,7 @@ from bankd.client.operations import Client, run, wall_ns
 from bankd.client.result_parts import currency_json, rfc3339, without_none
 from bankd.client.results import Account, Transfer, TransfersPage
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
-from bankd.errors import AccountNotFound, BankError, Code, Refusal
+from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal
 from bankd.json_result import Json, json_result
 from bankd.types import LINEARIZABLE, ReadMode, TransferStatus
 from bankd.units import to_datetime
@@ -146,6 +146,7 @@ class StatementOperations(Client, Protocol):
         at_index: IntLike | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
+        lines_max: int | None = None,
     ) -> Statement:
         """Return the opening balance of an account in a period, all that changed it, and the closing balance.
 
@@ -164,8 +165,10 @@ class StatementOperations(Client, Protocol):
             into any period that is not closed, so pass the `index` of a statement to make the same one again.
           read: by default the statement is linearizable, whatever the client's read mode is.
           timeout_s: the time limit for each page of 1,000 transfers, as in `list_transfers`.
+          lines_max: give up after reading more transfers than this, so that memory stays bounded.
 
         Raises:
+          InvalidArgument: there are more than `lines_max` transfers (reason "STATEMENT_TOO_LONG").
           AccountNotFound: the account does not exist, or was opened after the period.
           ValueError: the period is missing or invalid, or there is no such time zone.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
@@ -181,7 +184,7 @@ class StatementOperations(Client, Protocol):
             raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
         mode = read_mode(read, None, LINEARIZABLE)
         found = await run(self, calls.get_account(account, mode), timeout_s)
-        reader = StatementReader(self, found, period, mode, lambda: timeout_s)
+        reader = StatementReader(self, found, period, mode, lambda: timeout_s, lines_max)
         if not is_by_time:
             return await reader.by_value_date(at_index)
         first = await reader.first_part()
@@ -256,6 +259,8 @@ class StatementReader:
     _period: Period
     _read: ReadMode
     _page_s: Callable[[], float | None]
+    _lines_max: int | None = None
+    _lines: int = 0
     _token: str = ""
     _balance: int = 0
     _closed_index: int | None = None
@@ -341,6 +346,12 @@ class StatementReader:
     async def _next_page(self, **conditions: Unpack[Conditions]) -> TransfersPage:
         page = await self._page(PAGE_RECORDS_MAX, **conditions)
         self._token = page.next_page_token
+        self._lines += len(page.transfers)
+        if self._lines_max is not None and self._lines > self._lines_max:
+            message = (
+                f"the statement has more than {self._lines_max:,} lines, which is the limit (take a shorter period)"
+            )
+            raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "STATEMENT_TOO_LONG", message))
         return page
 
     async def _page(self, limit: int, **conditions: Unpack[Conditions]) -> TransfersPage:

@@ -58,6 +58,11 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
     return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=ids))
 
 
+def is_repeated(error: BankError) -> bool:
+    """Return whether an error repeats a refusal that was recorded before. Only its message says so."""
+    return error.refusal.message.endswith(", nothing moved now)")
+
+
 def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> BankError:
     """Return the error for an id that is recorded with other fields. `row` is the leg that differs, if one does."""
     ids = {**({} if row is None else _ids(row)), "client_tx_id": tx_id, "differs": ",".join(differs)}
